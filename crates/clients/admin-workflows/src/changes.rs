@@ -6,7 +6,7 @@ use serde_json::Value;
 use similar::TextDiff;
 use strongroom_operations::Operation as Op;
 
-pub use self::complete::{CompletedChange, can_be_completed, complete};
+pub use self::complete::{CompletedChange, can_be_completed, complete, sets_removed_setting};
 use crate::{Calls, found, names, v1::*};
 
 /// The title template of each operation. A name in braces is replaced by that part of the change.
@@ -51,6 +51,7 @@ const CHANGE_TITLE_TEMPLATES: &[(Op, &str)] = &[
     (Op::SetDefaultPolicyVersion, "Put version {version} of the policy {policy} in force"),
     (Op::SetDigestRecording, "Set the recording of what the key {key} signs to {enabled}"),
     (Op::SetIamPermissions, "Set IAM permissions to {enabled}"),
+    (Op::SetStrictPermissions, "Set strict permissions to {enabled}"),
     (Op::TagPolicy, "Change the tags of the policy {policy}"),
     (Op::TagResource, "Change the tags of the key {key} to these"),
     (Op::Unlock, "Lift the lock-out of {person}"),

@@ -62,20 +62,10 @@ pub async fn create_token<C: Calls>(
         }
         response => return response,
     };
-    let principal = request.principal_name.clone();
-    let was_detached = match C::metadata(&refusal, "detached") {
-        Some(value) => value == "true",
-        // A node older than version 0.10.0 does not report this. An existing token with the role
-        // shows that the user once had it.
-        None => {
-            let user = calls.call(GetUserRequest { principal: principal.clone() }).await?.user;
-            let tokens = tokens(calls, &user.unwrap_or_default()).await?;
-            tokens.iter().any(|token| token.role == request.role)
-        }
-    };
-    if was_detached {
+    if C::metadata(&refusal, "detached") != Some("false") {
         return Err(refusal);
     }
+    let principal = request.principal_name.clone();
     calls.call(AttachRoleRequest { principal, role: request.role }).await?;
     calls.call(request).await
 }
@@ -144,23 +134,20 @@ pub async fn sessions<C: Calls>(
     Ok(RecentRoleSessions { latest: sessions, is_cut_short })
 }
 
-/// Returns `true` if the call failed because the cluster is too old for it, or the caller may not
-/// make it.
+/// Returns `true` if the call failed because the caller may not make it, or because the cluster
+/// holds it back until an administrator has accepted an upgrade.
 pub(crate) fn is_unavailable<C: Calls>(error: &C::Error) -> bool {
-    matches!(
-        C::reason(error),
-        Reason::AccessDenied | Reason::MemberTooOld | Reason::Unimplemented | Reason::Unsupported
-    )
+    matches!(C::reason(error), Reason::AccessDenied | Reason::Unsupported)
 }
 
-/// Returns the callers' certificates that the cluster knows. The list is empty if the cluster is
-/// too old, or the caller may not see them.
+/// Returns the callers' certificates that the cluster knows. The list is empty if the caller may
+/// not see them.
 pub async fn list_certificates<C: Calls>(calls: &C) -> Result<Vec<CallerCertificate>, C::Error> {
     Ok(optional::look_up(calls, ListCertificatesRequest {}).await?.unwrap_or_default().certificates)
 }
 
 /// Revokes the sessions that a user began. Returns `false` if that fails, for example because the
-/// cluster is too old or the caller may not do it.
+/// caller may not do it.
 async fn revoke_sessions<C: Calls>(calls: &C, user: &User) -> bool {
     let request = RevokeSessionsRequest { user: user.principal_id.clone(), ..<_>::default() };
     calls.call(request).await.is_ok()

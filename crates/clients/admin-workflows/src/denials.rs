@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use strongroom_operations::{DenialKind, Operation as Op, Reason, legacy};
+use strongroom_operations::{DenialKind, Operation as Op, Reason, stored_text};
 
 use crate::{Calls, events, names, shell::shell_quote, v1::*};
 
@@ -158,7 +158,7 @@ fn denial_kind_of(event: &Event, cause: &str) -> DenialKind {
         event.parameters.get(DenialKind::FIELD).and_then(|name| DenialKind::from_name(name));
     recorded.unwrap_or_else(|| {
         let is_key_operation = events::operation(event).is_some_and(can_be_granted);
-        legacy::infer_denial_kind(cause, is_key_operation && event.key_id.is_empty())
+        stored_text::infer_denial_kind(cause, is_key_operation && event.key_id.is_empty())
     })
 }
 

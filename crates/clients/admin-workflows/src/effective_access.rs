@@ -7,8 +7,7 @@ use strongroom_operations::{AuditEventKind, Operation};
 use crate::{Calls, credentials::is_unavailable, names, optional, v1::*};
 
 /// What a report needs if it can't read the effective access at all.
-pub const REQUIREMENT: &str =
-    "that needs the right strongroom:ListKeyUsers, and an upgrade of all nodes";
+pub const REQUIREMENT: &str = "that needs the right strongroom:ListKeyUsers";
 
 /// All pages of `ListEffectiveAccess`.
 #[derive(Default)]
@@ -23,7 +22,7 @@ pub struct EffectiveAccess {
     pub needs_approval: bool,
 }
 
-/// Reads one page, or returns `None` if the caller may not, or the cluster is too old.
+/// Reads one page, or returns `None` if the caller may not.
 pub(crate) async fn page<C: Calls>(
     calls: &C,
     request: ListEffectiveAccessRequest,
@@ -39,7 +38,7 @@ pub(crate) async fn page<C: Calls>(
 
 /// Reads all pages. After each, `progress` gets the numbers of examined and of all principals.
 ///
-/// Returns `None` if the caller may not list the effective access, or the cluster is too old.
+/// Returns `None` if the caller may not list the effective access.
 pub async fn read<C: Calls>(
     calls: &C,
     mut request: ListEffectiveAccessRequest,

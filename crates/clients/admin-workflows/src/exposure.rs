@@ -111,7 +111,6 @@ pub async fn investigate<C: Calls>(
         .map(|it| it.attempt_id.clone())
         .collect();
 
-    investigation.search.note_restores(suspicion.since_ms).await?;
     investigation.find_sign_ins().await?;
     let mut timeline = None;
     let changes = loop {

@@ -218,7 +218,7 @@ impl History {
         };
         let mut search = AuditLogSearch::until(calls, to_ms);
         match search.for_each_event(filter.clone(), &mut visit).await {
-            // An older node does not know all the operations, so search without that filter.
+            // A node of the previous release refuses the newest operations in the filter.
             Err(error) if C::reason(&error) == Reason::InvalidArgument => {
                 filter.operations.clear();
                 search.for_each_event(filter, &mut visit).await?;
@@ -294,7 +294,7 @@ fn forget_own_pending_changes(changes: &mut [Change], caller: &WhoAmIResponse) {
 /// The warning shown when the journal of changes can't be read, so that the values before a change
 /// are unknown.
 pub(crate) const NO_JOURNAL_WARNING: &str = "earlier values are missing: the journal needs the right \
-                                     strongroom:ListChanges, and version 0.11.0 on all nodes";
+                                     strongroom:ListChanges";
 
 /// For a search without results, returns a message if an object, key or principal that it names
 /// does not exist.

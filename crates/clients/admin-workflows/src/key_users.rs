@@ -1,30 +1,21 @@
 //! Lists everybody who can use a key, and by which access paths.
 //!
-//! The cluster computes that with the same code that authorises calls. A cluster that is not yet
-//! upgraded is asked in older ways, which find no steps and no credentials.
+//! The cluster computes that with the same code that authorises calls.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures::future::join_all;
 use serde::Serialize;
 use serde_json::Value;
 use strongroom_base::PrincipalId;
 
 use crate::{
-    Calls, application,
-    effective_access::{self, credential_problem, describe_path, is_use, name_of, short_action},
-    found, names, optional,
+    Calls,
+    effective_access::{
+        REQUIREMENT, credential_problem, describe_path, is_use, name_of, short_action,
+    },
+    names,
     v1::*,
 };
-
-/// The number of users or roles that are simulated for one page.
-const PRINCIPALS_PER_PAGE: u32 = 500;
-/// The prefix of a marker that continues with a page of roles.
-const ROLES_MARKER_PREFIX: &str = "roles:";
-/// The prefix of a marker that continues a `ListKeyUsers` listing.
-const LISTED_MARKER_PREFIX: &str = "listed:";
-/// The prefix of a marker that continues a `ListEffectiveAccess` listing.
-const EFFECTIVE_MARKER_PREFIX: &str = "effective:";
 
 /// A user, role, session or service that can use a key, or can get that access in one step.
 #[derive(Default, Serialize)]
@@ -64,52 +55,29 @@ pub async fn page<C: Calls>(
     key: &KeyMetadata,
     marker: &str,
 ) -> Result<KeyUsersPage, C::Error> {
-    let mut page = match page_of_effective_access(calls, key, marker).await? {
-        Some(page) => page,
-        None => {
-            let (users, next_marker) = page_in_older_ways(calls, key, marker).await?;
-            let unchecked = format!(
-                "who can get access in one step, and whose credentials work: {}",
-                effective_access::REQUIREMENT
-            );
-            KeyUsersPage { users, next_marker, unchecked: vec![unchecked], needs_approval: false }
-        }
-    };
-    if page.next_marker.is_empty() {
-        page.users.extend(named_sessions_and_services(calls, key).await?);
-    }
-    page.users.sort_by(|one, other| one.name.cmp(&other.name));
-    Ok(page)
-}
-
-/// Reads a page with `ListEffectiveAccess`, or returns `None` if that is not possible.
-async fn page_of_effective_access<C: Calls>(
-    calls: &C,
-    key: &KeyMetadata,
-    marker: &str,
-) -> Result<Option<KeyUsersPage>, C::Error> {
-    let own_marker = marker.strip_prefix(EFFECTIVE_MARKER_PREFIX);
-    if own_marker.is_none() && !marker.is_empty() {
-        return Ok(None);
-    }
     let request = ListEffectiveAccessRequest {
         key_ids: vec![key.key_id.clone()],
         all_principals: true,
-        marker: own_marker.unwrap_or_default().to_owned(),
+        marker: marker.to_owned(),
         ..<_>::default()
     };
-    let page = effective_access::page(calls, request).await?;
-    Ok(page.filter(|page| page.hidden_key_ids.is_empty()).map(|page| {
-        let is_listed =
-            |it: &KeyUser| !it.ways.is_empty() || !it.steps.is_empty() || it.is_administrator;
-        let prefix = if page.next_marker.is_empty() { "" } else { EFFECTIVE_MARKER_PREFIX };
-        KeyUsersPage {
-            users: page.principals.iter().map(KeyUser::from).filter(is_listed).collect(),
-            unchecked: page.unchecked,
-            needs_approval: page.needs_approval,
-            next_marker: format!("{prefix}{}", page.next_marker),
-        }
-    }))
+    let page = calls.call(request).await?;
+    if !page.hidden_key_ids.is_empty() {
+        return Err(C::refusal(format!("you may not list the users of this key: {REQUIREMENT}")));
+    }
+    let is_listed =
+        |user: &KeyUser| !user.ways.is_empty() || !user.steps.is_empty() || user.is_administrator;
+    let mut users: Vec<_> = page.principals.iter().map(KeyUser::from).filter(is_listed).collect();
+    if page.next_marker.is_empty() {
+        users.extend(named_sessions_and_services(calls, key).await?);
+    }
+    users.sort_by(|one, other| one.name.cmp(&other.name));
+    Ok(KeyUsersPage {
+        users,
+        unchecked: page.unchecked,
+        needs_approval: page.needs_approval,
+        next_marker: page.next_marker,
+    })
 }
 
 impl From<&PrincipalAccess> for KeyUser {
@@ -141,138 +109,8 @@ impl From<&PrincipalAccess> for KeyUser {
     }
 }
 
-/// Reads a page with `ListKeyUsers` if that is possible, and otherwise by simulations.
-async fn page_in_older_ways<C: Calls>(
-    calls: &C,
-    key: &KeyMetadata,
-    marker: &str,
-) -> Result<(Vec<KeyUser>, String), C::Error> {
-    match marker.strip_prefix(LISTED_MARKER_PREFIX) {
-        Some(marker) => page_by_listing(calls, key, marker).await,
-        None if !marker.is_empty() => page_by_simulation(calls, key, marker).await,
-        None => match page_by_listing(&optional::Optional(calls), key, "").await {
-            Err(error) if crate::credentials::is_unavailable::<C>(&error) => {
-                page_by_simulation(calls, key, "").await
-            }
-            page => page,
-        },
-    }
-}
-
-/// Reads a page with `ListKeyUsers`. This needs permissions only on the key, but IAM permissions
-/// must be turned on.
-async fn page_by_listing<C: Calls>(
-    calls: &C,
-    key: &KeyMetadata,
-    marker: &str,
-) -> Result<(Vec<KeyUser>, String), C::Error> {
-    let request = ListKeyUsersRequest {
-        key_id: key.key_id.clone(),
-        actions: key_operation_actions(key),
-        marker: marker.to_owned(),
-    };
-    let page = calls.call(request).await?;
-    let users = page.users.into_iter().map(|user| {
-        let entity = user.entity.unwrap_or_default();
-        KeyUser {
-            name: names::principal(&entity.arn),
-            principal_id: entity.id,
-            ways: ways(user.decisions),
-            assumed_by: allowed_principals(&user.trust_policy),
-            ..KeyUser::default()
-        }
-    });
-    let prefix = if page.next_marker.is_empty() { "" } else { LISTED_MARKER_PREFIX };
-    Ok((users.collect(), format!("{prefix}{}", page.next_marker)))
-}
-
-/// Builds a page by simulating each user and role. This needs the permissions to list and simulate
-/// all of them.
-async fn page_by_simulation<C: Calls>(
-    calls: &C,
-    key: &KeyMetadata,
-    marker: &str,
-) -> Result<(Vec<KeyUser>, String), C::Error> {
-    let (mut all, mut marker) = (Vec::new(), marker.to_owned());
-    if !marker.starts_with(ROLES_MARKER_PREFIX) {
-        let page = calls
-            .call(ListUsersRequest { limit: PRINCIPALS_PER_PAGE, marker, ..<_>::default() })
-            .await?;
-        all.extend(page.users.into_iter().map(|user| (user, BTreeSet::new())));
-        marker = if page.next_marker.is_empty() {
-            ROLES_MARKER_PREFIX.to_owned()
-        } else {
-            page.next_marker
-        };
-    }
-    if let Some(roles) = marker.strip_prefix(ROLES_MARKER_PREFIX).map(str::to_owned) {
-        let page = calls
-            .call(ListRolesRequest {
-                limit: PRINCIPALS_PER_PAGE,
-                marker: roles,
-                ..Default::default()
-            })
-            .await?;
-        all.extend(
-            page.roles
-                .into_iter()
-                .filter_map(|it| Some((it.principal?, allowed_principals(&it.trust_policy)))),
-        );
-        marker = if page.next_marker.is_empty() {
-            page.next_marker
-        } else {
-            format!("{ROLES_MARKER_PREFIX}{}", page.next_marker)
-        };
-    }
-    let mut users = Vec::new();
-    for some in all.chunks(names::CONCURRENT_CALLS_MAX) {
-        let mut simulations = Vec::new();
-        for (user, assumed_by) in some {
-            simulations.push(simulate(calls, key, user, assumed_by));
-        }
-        for user in join_all(simulations).await {
-            users.extend(user?);
-        }
-    }
-
-    Ok((users, marker))
-}
-
-/// Simulates the key's operations for one user or role. Returns its access paths to the key, or
-/// `None` if it has none.
-async fn simulate<C: Calls>(
-    calls: &C,
-    key: &KeyMetadata,
-    user: &User,
-    assumed_by: &BTreeSet<String>,
-) -> Result<Option<KeyUser>, C::Error> {
-    let request = SimulatePrincipalPolicyRequest {
-        principal: user.principal_id.clone(),
-        actions: key_operation_actions(key),
-        key_id: key.key_id.clone(),
-        ..<_>::default()
-    };
-    let Some(response) = found::<C, _>(calls.call(request).await)? else {
-        return Ok(None);
-    };
-    if !response.has_ways {
-        return Err(C::refusal(
-            "a node is older than version 0.9.0: upgrade the cluster".to_owned(),
-        ));
-    }
-    let access_paths = ways(response.decisions);
-    let (name, principal_id) = (names::principal(&user.arn), user.principal_id.clone());
-    Ok((!access_paths.is_empty()).then(|| KeyUser {
-        name,
-        principal_id,
-        ways: access_paths,
-        assumed_by: assumed_by.clone(),
-        ..KeyUser::default()
-    }))
-}
-
-/// Returns the individual sessions and services that the key's policy or grants name. They can't be
-/// simulated.
+/// Returns the individual sessions and services that the key's policy or grants name. The effective
+/// access lists only users and roles.
 async fn named_sessions_and_services<C: Calls>(
     calls: &C,
     key: &KeyMetadata,
@@ -288,8 +126,8 @@ async fn named_sessions_and_services<C: Calls>(
     loop {
         let request = ListGrantsRequest { key_id: key.key_id.clone(), marker, ..<_>::default() };
         let page = calls.call(request).await?;
-        // Skip users and roles, which were simulated. A deleted one appears by its id, and can use
-        // nothing.
+        // Skip users and roles, which are listed already. A deleted one appears by its id, and can
+        // use nothing.
         let is_principal =
             |name: &str| name.contains(":iam::") || name.parse::<PrincipalId>().is_ok();
         for mut grant in page.grants.into_iter().filter(|it| !is_principal(&it.grantee_principal)) {
@@ -333,22 +171,4 @@ fn allowed_principals(document: &str) -> BTreeSet<String> {
         it => names::principal(it),
     };
     named.map(name).collect()
-}
-
-/// Returns the policy actions of the key operations that this key supports.
-fn key_operation_actions(key: &KeyMetadata) -> Vec<String> {
-    let uses = application::operations(key).iter().filter(|name| is_use(name));
-    uses.map(|name| if name.contains(':') { (*name).to_owned() } else { format!("kms:{name}") })
-        .collect()
-}
-
-/// Groups the operations that a simulation allowed by their access path.
-fn ways(decisions: Vec<SimulatedDecision>) -> BTreeMap<String, Vec<String>> {
-    let mut access_paths = BTreeMap::<String, Vec<String>>::new();
-    for decision in decisions {
-        for access_path in BTreeSet::from_iter(decision.ways) {
-            access_paths.entry(access_path).or_default().push(short_action(&decision.action));
-        }
-    }
-    access_paths
 }

@@ -16,7 +16,7 @@ pub const SKIPPED_MESSAGE: &str = "you may not look that up";
 pub struct Optional<'a, C>(pub &'a C);
 
 impl<C: Calls> Optional<'_, C> {
-    /// Fails if the look-up would be denied. An older node can't say that, so then it is sent.
+    /// Fails if the look-up would be denied. If the question itself fails, the look-up is sent.
     async fn check<R: Rpc>(&self, request: &R) -> Result<(), C::Error> {
         let Some(question) = question_about(request) else { return Ok(()) };
         match self.0.call(question).await {
@@ -94,8 +94,7 @@ pub fn question_about<R: Rpc>(request: &R) -> Option<CheckOwnRightsRequest> {
     Some(CheckOwnRightsRequest { look_ups: vec![look_up] })
 }
 
-/// Makes an optional look-up. Returns `None` if the caller may not make it, or the cluster is too old
-/// for it.
+/// Makes an optional look-up. Returns `None` if the caller may not make it.
 pub async fn look_up<C: Calls, R: Rpc>(
     calls: &C,
     request: R,

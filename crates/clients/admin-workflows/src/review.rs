@@ -85,16 +85,10 @@ pub fn no_role_trusts(session_name: &str, request_id: &str) -> String {
     format!("no role trusts {session_name}{}", explain_hint(request_id))
 }
 
-/// Returns the hint to append to a refusal, on how to have its audit event explained. It is empty
-/// without a request id, which older nodes don't send.
+/// Returns the hint to append to a refusal, on how to have its audit event explained.
 #[must_use]
 pub fn explain_hint(request_id: &str) -> String {
-    match request_id {
-        "" => String::new(),
-        id => {
-            format!(". An administrator or auditor sees why with `strongroom audit explain {id}`")
-        }
-    }
+    format!(". An administrator or auditor sees why with `strongroom audit explain {request_id}`")
 }
 
 /// Returns all roles that trust the holder of an identity provider's token, sorted by name, as a

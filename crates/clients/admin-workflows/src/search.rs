@@ -15,8 +15,6 @@ pub(crate) struct AuditLogSearch<'a, C> {
     to_ms: u64,
     /// Warnings about events that could not be searched.
     pub(crate) gaps: BTreeSet<String>,
-    /// Whether a page has shown that the node reports restores and forks itself.
-    reports_gaps: bool,
 }
 
 impl<'a, C: Calls> AuditLogSearch<'a, C> {
@@ -24,12 +22,12 @@ impl<'a, C: Calls> AuditLogSearch<'a, C> {
     pub(crate) async fn begin(calls: &'a C) -> Result<Self, C::Error> {
         let page = calls.events_page(ListEventsRequest { limit: 1, ..<_>::default() }).await?;
         let to_ms = page.events.last().map_or(0, |event| event.committed_ms + 1);
-        Ok(Self { reports_gaps: page.reports_gaps, ..Self::until(calls, to_ms) })
+        Ok(Self::until(calls, to_ms))
     }
 
     /// Creates a search that covers the audit events before `to_ms`.
     pub(crate) fn until(calls: &'a C, to_ms: u64) -> Self {
-        Self { calls, to_ms, gaps: BTreeSet::new(), reports_gaps: false }
+        Self { calls, to_ms, gaps: BTreeSet::new() }
     }
 
     /// Calls `visit` for each event that matches `filter`, oldest first.
@@ -43,11 +41,6 @@ impl<'a, C: Calls> AuditLogSearch<'a, C> {
             ListEventsRequest { filter, limit: 1000, ascending: true, ..<_>::default() };
         loop {
             let page = self.calls.events_page(request.clone()).await?;
-            if !page.searched_items {
-                return Err(C::refusal(
-                    "a node is older than version 0.10.0: upgrade the cluster".to_owned(),
-                ));
-            }
             page.events.iter().for_each(&mut visit);
             self.note_gaps(&page);
             if page.next_page_token.is_empty() {
@@ -55,40 +48,6 @@ impl<'a, C: Calls> AuditLogSearch<'a, C> {
             }
             request.page_token = page.next_page_token;
         }
-    }
-
-    /// Adds a warning for each restore that may have lost events after `since_ms`, if the node is too
-    /// old to report them with its pages.
-    pub(crate) async fn note_restores(&mut self, since_ms: u64) -> Result<(), C::Error> {
-        if self.reports_gaps {
-            return Ok(());
-        }
-        let filter = EventFilter {
-            operations: vec![Op::RestoreBackup.name().to_owned()],
-            without_archive: true,
-            ..<_>::default()
-        };
-        // Use a separate search, so that events pruned before that time don't count as a gap.
-        let mut restores = Vec::new();
-        let visit = |event: &Event| restores.push((event.sequence, event.committed_ms));
-        Self::until(self.calls, self.to_ms).for_each_event(filter, visit).await?;
-
-        // A restore's event has the time of its backup, so the lost events lie between it and the
-        // next event.
-        let mut last_before = None;
-        if restores.iter().any(|(_, time_ms)| *time_ms < since_ms) {
-            let filter = Some(EventFilter { to_ms: since_ms, ..<_>::default() });
-            let request = ListEventsRequest { filter, limit: 1, ..<_>::default() };
-            last_before = self.calls.events_page(request).await?.events.pop().map(|it| it.sequence);
-        }
-        for (sequence, time_ms) in restores {
-            if time_ms >= since_ms || last_before == Some(sequence) {
-                self.gaps.insert(format!(
-                    "the cluster was restored at event {sequence}: calls that are newer than its backup can be missing"
-                ));
-            }
-        }
-        Ok(())
     }
 
     /// Adds a warning if a page of results reports audit events that were pruned, are unreadable,

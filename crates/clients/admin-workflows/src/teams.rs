@@ -18,27 +18,15 @@ pub fn policy_request(team: &Team) -> GetPolicyRequest {
     GetPolicyRequest { policy_name: team.policy_name() }
 }
 
-/// Returns `true` if the team with this policy has reserved its name prefix.
-#[must_use]
-pub fn reserves_prefix(policy: &Policy) -> bool {
-    policy.tags.iter().any(|tag| tag.tag_key == Team::RESERVED_TAG)
-}
-
 /// Returns the warning for a name that has the prefix of a team, but is outside that team.
 #[must_use]
-pub fn outsider_warning(name: &str, team: &Team, is_reserved: bool) -> String {
+pub fn outsider_warning(name: &str, team: &Team) -> String {
     let team = team.name();
-    let warning = format!(
-        "{name} has the prefix of the team {team}, but is outside that team and its boundary"
-    );
-    if is_reserved {
-        return warning;
-    }
-    format!("{warning}. `strongroom team update {team} --reserve-prefix on` refuses such names")
+    format!("{name} has the prefix of the team {team}, but is outside that team and its boundary")
 }
 
 /// Returns a warning if an existing resource has the prefix of a team that it is not in. The
-/// cluster allows that only if the team has not reserved its prefix.
+/// cluster refuses new ones, so such a resource is older than the reservation of the prefix.
 ///
 /// `name` is a user's name, or begins with `role/`, `group/`, `policy/` or `alias/`. There is no
 /// warning if the caller may not look it up.
@@ -69,7 +57,7 @@ pub async fn warning<C: Calls>(calls: &C, name: &str) -> Option<String> {
         ),
         _ => is_on_path(crate::names::find_principal(calls, name).await.ok()??.arn),
     };
-    (!is_inside).then(|| outsider_warning(name, &team, reserves_prefix(&policy)))
+    (!is_inside).then(|| outsider_warning(name, &team))
 }
 
 /// Returns `true` if a key with these tags belongs to the team.

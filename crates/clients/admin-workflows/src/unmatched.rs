@@ -61,7 +61,7 @@ pub async fn check_documents<C: Calls>(
     let calls = &Optional(calls);
     let caller = calls.call(WhoAmIRequest {}).await.ok().unwrap_or_default();
     let scope = match caller.arn.split(':').collect::<Vec<_>>()[..] {
-        [_, partition, _, _, account, ..] if !caller.region.is_empty() => {
+        [_, partition, _, _, account, ..] => {
             ArnScope { partition, account, region: &caller.region }
         }
         _ => ArnScope::UNKNOWN,

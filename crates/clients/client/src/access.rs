@@ -20,15 +20,14 @@ use crate::{
         DetachPolicyRequest, DetachPolicyResponse, ForgetRegionRequest, ForgetRegionResponse,
         GetGroupRequest, GetGroupResponse, GetKeyPolicyRequest, GetKeyPolicyResponse,
         GetPolicyRequest, GetPolicyResponse, GetRoleRequest, GetRoleResponse,
-        GetSessionTokenRequest, GetStrictPermissionsRequest, GetStrictPermissionsResponse,
-        GetUserRequest, GetUserResponse, ListAccessKeysRequest, ListAccessKeysResponse,
-        ListGrantsRequest, ListGrantsResponse, ListGroupsRequest, ListGroupsResponse,
-        ListIdentityProvidersRequest, ListIdentityProvidersResponse, ListKeyPoliciesRequest,
-        ListKeyPoliciesResponse, ListKmipObjectsRequest, ListKmipObjectsResponse,
-        ListLockOutsRequest, ListLockOutsResponse, ListPendingChangesRequest,
-        ListPendingChangesResponse, ListPoliciesRequest, ListPoliciesResponse,
-        ListRetirableGrantsRequest, ListRetirableGrantsResponse, ListRisksRequest,
-        ListRisksResponse, ListRolesRequest, ListRolesResponse, ListUsersRequest,
+        GetSessionTokenRequest, GetUserRequest, GetUserResponse, ListAccessKeysRequest,
+        ListAccessKeysResponse, ListGrantsRequest, ListGrantsResponse, ListGroupsRequest,
+        ListGroupsResponse, ListIdentityProvidersRequest, ListIdentityProvidersResponse,
+        ListKeyPoliciesRequest, ListKeyPoliciesResponse, ListKmipObjectsRequest,
+        ListKmipObjectsResponse, ListLockOutsRequest, ListLockOutsResponse,
+        ListPendingChangesRequest, ListPendingChangesResponse, ListPoliciesRequest,
+        ListPoliciesResponse, ListRetirableGrantsRequest, ListRetirableGrantsResponse,
+        ListRisksRequest, ListRisksResponse, ListRolesRequest, ListRolesResponse, ListUsersRequest,
         ListUsersResponse, LockOutRequest, LockOutResponse, PutIdentityProviderRequest,
         PutIdentityProviderResponse, PutKeyPolicyRequest, PutKeyPolicyResponse, PutPolicyRequest,
         PutPolicyResponse, ReissueNodeCertificatesRequest, ReissueNodeCertificatesResponse,
@@ -37,14 +36,13 @@ use crate::{
         ReplicateKeyResponse, RetireGrantRequest, RetireGrantResponse, RevokeGrantRequest,
         RevokeGrantResponse, RevokeSessionsRequest, RevokeSessionsResponse, SetApprovalRuleRequest,
         SetApprovalRuleResponse, SetCertificateLoginRequest, SetCertificateLoginResponse,
-        SetPermissionsBoundaryRequest, SetPermissionsBoundaryResponse, SetStrictPermissionsRequest,
-        SetStrictPermissionsResponse, SignSshCertificateRequest, SignSshCertificateResponse,
-        SignSshMessageRequest, SignSshMessageResponse, SimulatePrincipalPolicyRequest,
-        SimulatePrincipalPolicyResponse, TagUserRequest, TagUserResponse, UnlockRequest,
-        UnlockResponse, UntagUserRequest, UntagUserResponse, UpdateAccessKeyRequest,
-        UpdateAccessKeyResponse, UpdateKmipObjectRequest, UpdateKmipObjectResponse,
-        UpdatePrimaryRegionRequest, UpdatePrimaryRegionResponse, UpdateRoleRequest,
-        UpdateRoleResponse,
+        SetPermissionsBoundaryRequest, SetPermissionsBoundaryResponse, SignSshCertificateRequest,
+        SignSshCertificateResponse, SignSshMessageRequest, SignSshMessageResponse,
+        SimulatePrincipalPolicyRequest, SimulatePrincipalPolicyResponse, TagUserRequest,
+        TagUserResponse, UnlockRequest, UnlockResponse, UntagUserRequest, UntagUserResponse,
+        UpdateAccessKeyRequest, UpdateAccessKeyResponse, UpdateKmipObjectRequest,
+        UpdateKmipObjectResponse, UpdatePrimaryRegionRequest, UpdatePrimaryRegionResponse,
+        UpdateRoleRequest, UpdateRoleResponse,
     },
     repeats::CallProperties,
 };
@@ -146,8 +144,7 @@ calls! {
     list_lock_outs(ListLockOutsRequest) -> ListLockOutsResponse;
     /// Deletes an access key.
     delete_access_key(DeleteAccessKeyRequest) -> DeleteAccessKeyResponse;
-    /// Starts a session of a role. A node older than version 0.9.0 ignores `policy_arns`, tags and
-    /// the source identity, and its response has no `assumed_role_id`.
+    /// Starts a session of a role.
     assume_role(AssumeRoleRequest) -> AssumeRoleResponse;
     /// Starts a session with the rights of the client's own access key.
     get_session_token(GetSessionTokenRequest) -> AssumeRoleResponse;
@@ -181,10 +178,6 @@ calls! {
     /// Deletes an identity provider.
     delete_identity_provider(
         DeleteIdentityProviderRequest) -> DeleteIdentityProviderResponse;
-    /// Turns strict permissions on or off. If they are on, a request parameter that implies a
-    /// second action needs an `Allow` for that action too.
-    set_strict_permissions(
-        SetStrictPermissionsRequest) -> SetStrictPermissionsResponse;
     /// Runs the production checklist.
     list_risks(ListRisksRequest) -> ListRisksResponse;
     /// Accepts a risk of the production checklist, or withdraws the acceptance.
@@ -192,9 +185,6 @@ calls! {
     /// Issues a new certificate from the cluster's CA to every member.
     reissue_node_certificates(
         ReissueNodeCertificatesRequest) -> ReissueNodeCertificatesResponse;
-    /// Returns whether strict permissions are on.
-    get_strict_permissions(
-        GetStrictPermissionsRequest) -> GetStrictPermissionsResponse;
     /// Sets whether changes need a second person's approval.
     set_approval_rule(SetApprovalRuleRequest) -> SetApprovalRuleResponse;
     /// Lists the pending changes that wait for approval.

@@ -19,16 +19,13 @@ use crate::{
         ListKeyUsersResponse, ListPolicyHoldersRequest, ListPolicyHoldersResponse,
         ListPrincipalGrantsRequest, ListPrincipalGrantsResponse, PutInlinePolicyRequest,
         PutInlinePolicyResponse, SetDefaultPolicyVersionRequest, SetDefaultPolicyVersionResponse,
-        SetIamPermissionsRequest, SetIamPermissionsResponse, TagPolicyRequest, TagPolicyResponse,
-        UpdateIdentityProviderRequest, UpdateIdentityProviderResponse,
+        TagPolicyRequest, TagPolicyResponse, UpdateIdentityProviderRequest,
+        UpdateIdentityProviderResponse,
     },
     repeats::CallProperties,
 };
 
 calls! {
-    /// Turns IAM permissions on or off. While they are on, policies control access to individual
-    /// users, roles, groups and policies.
-    set_iam_permissions(SetIamPermissionsRequest) -> SetIamPermissionsResponse;
     /// Creates a policy. The name must not be in use.
     create_policy(CreatePolicyRequest) -> CreatePolicyResponse;
     /// Adds tags to a policy, and removes others.
@@ -54,7 +51,7 @@ calls! {
     list_group_members(ListGroupMembersRequest) -> ListGroupMembersResponse;
     /// Lists the grants whose grantee is a user or role.
     list_principal_grants(ListPrincipalGrantsRequest) -> ListPrincipalGrantsResponse;
-    /// Lists the users and roles that can use a key. Needs IAM permissions.
+    /// Lists the users and roles that can use a key.
     list_key_users(ListKeyUsersRequest) -> ListKeyUsersResponse;
     /// Lists who can use or change keys, and who can get that access with one call.
     list_effective_access(ListEffectiveAccessRequest) -> ListEffectiveAccessResponse;

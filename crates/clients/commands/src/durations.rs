@@ -1,7 +1,6 @@
 //! Parsers for durations that the cluster counts in days, hours or seconds.
 //!
-//! `--duration` always takes a span with a unit. `--days` and `--hours`, which take a plain number,
-//! remain as hidden flags.
+//! `--duration` always takes a span with a unit.
 
 use std::ops::RangeInclusive;
 
@@ -20,15 +19,12 @@ pub(crate) struct CertificateLifetimeArgs {
     /// How long a new certificate is valid, in whole days; does not apply to a CA [default: 397d]
     #[arg(long, value_name = "SPAN", value_parser = whole_days_parser(1..=LIFETIME_DAYS_MAX))]
     pub(crate) duration: Option<u32>,
-    #[arg(long, hide = true, conflicts_with = "duration", default_value_t = ValidityPeriod::LEAF_DAYS,
-        value_parser = clap::value_parser!(u32).range(1..=i64::from(LIFETIME_DAYS_MAX)))]
-    pub(crate) days: u32,
 }
 
 impl CertificateLifetimeArgs {
-    /// Returns the certificate's validity in days, from `--duration` or else the hidden `--days`.
+    /// Returns the certificate's validity in days.
     pub(crate) fn days(&self) -> u32 {
-        self.duration.unwrap_or(self.days)
+        self.duration.unwrap_or(ValidityPeriod::LEAF_DAYS)
     }
 }
 

@@ -13,7 +13,7 @@ use std::{
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use strongroom_client::{
-    Code, Node,
+    Node,
     proto::{GetTermsRequest, GetTermsResponse, Holder},
 };
 use strongroom_files::text;
@@ -25,8 +25,6 @@ use crate::{files, output::printable};
 
 /// The maximum size of a share file, which allows for an age file with many recipients.
 const SHARE_FILE_BYTES_MAX: usize = 64 << 10;
-/// The cluster version from which nodes encrypt shares for their holders.
-const VERSION_WITH_ENCRYPTED_SHARES: u32 = 12;
 
 #[derive(Args)]
 pub(crate) struct ShareInputArgs {
@@ -158,13 +156,11 @@ pub(crate) async fn show_ceremony_parameters(
     Ok(parameters)
 }
 
-/// Returns whether the error means that a node has no parameters for a rekey: it is too old, or it
-/// will refuse the share with a better reason.
+/// Returns whether the error means that a node has no parameters for a rekey. It will then refuse
+/// the share with a better reason.
 fn lacks_ceremony_parameters(error: &anyhow::Error) -> bool {
     let error = error.downcast_ref::<strongroom_client::Error>();
-    error.is_some_and(|it| {
-        it.code() == Code::Unimplemented || it.reason() == Reason::HandoverNotFound.text()
-    })
+    error.is_some_and(|error| error.reason() == Reason::HandoverNotFound.text())
 }
 
 impl ConsentArgs {
@@ -288,23 +284,6 @@ pub(crate) fn parse_holders(
     Ok((holders, shares))
 }
 
-/// Fails if any node is too old to support share holders and unsealers, because it would ignore
-/// them and return the shares unencrypted.
-pub(crate) async fn require_holder_support(nodes: &[Node]) -> anyhow::Result<()> {
-    for node in nodes {
-        let is_old = node
-            .seal_status()
-            .await
-            .is_ok_and(|it| it.cluster_version_max < VERSION_WITH_ENCRYPTED_SHARES);
-        ensure!(
-            !is_old,
-            "{} runs an older program without holders and unsealers: upgrade it",
-            node.address()
-        );
-    }
-    Ok(())
-}
-
 /// Returns the file name of each share: `share-NAME.age` for a holder, or else `share-NUMBER.txt`.
 pub(crate) fn share_file_names(holders: &[Holder], shares: u32) -> Vec<String> {
     let name = |at: u32| match holders.get(at as usize) {
@@ -321,10 +300,7 @@ pub(crate) fn require_encrypted<'a>(
 ) -> anyhow::Result<()> {
     let are_safe = holders.is_empty()
         || shares.all(|it| strongroom_share_encryption::is_encrypted(it.as_bytes()));
-    ensure!(
-        are_safe,
-        "a node with an older program has returned the shares in the clear, and they were dropped"
-    );
+    ensure!(are_safe, "the node has returned the shares in the clear, and they were dropped");
     Ok(())
 }
 

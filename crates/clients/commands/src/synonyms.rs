@@ -1,5 +1,4 @@
-//! Synonyms for commands, which users tend to try. Each is part of the stable interface, like the
-//! command itself.
+//! Synonyms for commands, which users tend to try. They are no part of the stable interface.
 
 use std::ffi::OsString;
 
@@ -148,8 +147,8 @@ mod tests {
             if command.get_arguments().any(|it| it.get_id() == "key_id") {
                 assert!(flags.contains(&"key-id"), "{name}");
             }
-            if ["days", "expires-in", "for", "hours", "ttl"].iter().any(|it| flags.contains(it)) {
-                assert!(flags.contains(&"duration"), "{name}");
+            for flag in ["days", "expires-in", "for", "hours", "ttl"] {
+                assert!(!flags.contains(&flag), "{name} needs --duration instead of --{flag}");
             }
             command.get_subcommands().for_each(walk);
         }

@@ -101,7 +101,7 @@ impl KmsPlugin {
         })?;
         if before.as_ref() != Some(&id) {
             (self.report)(&format!("the key id is {id}"));
-            if described.generation != 0 && id.turn != described.generation {
+            if id.turn != described.generation {
                 (self.report)("warning: other machines may have another key id: rotate the key");
             }
         }

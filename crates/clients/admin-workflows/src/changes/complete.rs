@@ -8,7 +8,7 @@ mod iam;
 
 use std::{collections::BTreeMap, str::FromStr};
 
-use strongroom_operations::{Operation, legacy::change_part};
+use strongroom_operations::{Operation, stored_text::change_part};
 
 use super::part;
 use crate::{Calls, names, v1::*};
@@ -53,7 +53,18 @@ pub fn can_be_completed(change: &PendingChange) -> bool {
         it.name.starts_with("context_") && change_part::parse_context_pair(&it.value).is_none()
     };
     Operation::from_name(&change.operation).is_some_and(is_supported)
+        && !sets_removed_setting(change)
         && !change.parts.iter().any(|it| it.name == "secret_access_key" || is_unclear(it))
+}
+
+/// Returns `true` if the change was stored by an earlier release, and sets something that no longer
+/// exists. No request can have the same parts, so it can only be rejected.
+#[must_use]
+pub fn sets_removed_setting(change: &PendingChange) -> bool {
+    match Operation::from_name(&change.operation) {
+        Some(Operation::SetStrictPermissions | Operation::SetIamPermissions) => true,
+        _ => !part(change, "extended_names").is_empty(),
+    }
 }
 
 /// Carries out an approved change by sending its request again. `caller` is the ARN of the calling
@@ -69,6 +80,9 @@ pub async fn complete<C: Calls>(
     caller: &str,
 ) -> Result<CompletedChange, C::Error> {
     let refused = |message: &str| Err(C::refusal(message.to_owned()));
+    if sets_removed_setting(change) {
+        return refused("the setting of this change no longer exists, so you can only reject it");
+    }
     // A KMIP client, such as a database, does not send its request again, so somebody else may
     // complete it.
     if change.requested_by != caller && change.operation != Operation::KmipDestroy.name() {
@@ -421,16 +435,12 @@ async fn complete_cluster_change<C: Calls>(
             };
             calls.call(request).await?;
         }
-        Operation::SetStrictPermissions => {
-            calls.call(SetStrictPermissionsRequest { enabled: parts.is_true("enabled") }).await?;
-        }
         Operation::PutIdentityProvider => {
             let (url, audiences) = (text("url"), parts.list("audiences"));
             let provider = IdentityProvider {
                 url,
                 audiences,
                 keys: text("keys"),
-                extended_names: text("extended_names").parse().ok(),
                 required_claims: parts
                     .all_values("required_claims")
                     .pop()

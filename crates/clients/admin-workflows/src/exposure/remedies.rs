@@ -389,9 +389,9 @@ impl<'a, C: Calls> RemedyCommandBuilder<'a, C> {
             })
             .collect();
         let Some(first) = session_events.first() else { return Ok(()) };
-        // Don't filter by operation, because an older node does not know all of them.
+        let revocations = [Op::LockOut, Op::RevokeSessions, Op::DeleteRole, Op::DeleteUser];
         let filter = EventFilter {
-            kind: "administration".to_owned(),
+            operations: revocations.map(|operation| operation.to_string()).into(),
             outcome: "success".to_owned(),
             from_ms: first.committed_ms,
             ..<_>::default()

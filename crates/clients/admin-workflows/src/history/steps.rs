@@ -3,8 +3,8 @@
 //! An old row is never written back directly: that would bypass indexes and approvals, and revive
 //! credentials.
 
-use serde_json::Value;
-use strongroom_operations::{JournalProperty, ObjectKind as Kind, legacy::journal};
+use serde_json::{Map, Value};
+use strongroom_operations::{JournalProperty, ObjectKind as Kind, stored_text::journal};
 
 use super::plan::{self, ReplayDirection};
 use crate::{
@@ -44,6 +44,11 @@ const REASON_CHANGES_SETTING: &str = "this changes a setting of the cluster";
 /// Why an undo command must be reviewed if it needs an object store's secrets, which the journal of
 /// changes does not contain.
 const REASON_NEEDS_SECRETS: &str = "this needs the secrets of the store again";
+/// The advice for a journal entry of an earlier release about a setting that has been removed.
+const ADVICE_SETTING_REMOVED: &str = "this setting no longer exists, so no command can set it";
+/// The options in journal entries of earlier releases that no command accepts, each with the value
+/// that always applies.
+const REMOVED_OPTIONS: [(&str, &str); 2] = [("extended-names", "on"), ("event-names", "aws")];
 
 /// Creates an undo step whose `strongroom` command is safe to run without review.
 fn run(words: &str, arguments: &[&str]) -> RemediationStep {
@@ -162,7 +167,8 @@ impl<'a> PropertyGoal<'a> {
                 manual("the date has moved: cancel the deletion, and schedule it again")
             }
             (P::Rotation, Some(days)) => step_for_review(
-                &ShellCommand::new("key enable-rotation", &[name]).option("days", days),
+                &ShellCommand::new("key enable-rotation", &[name])
+                    .option("duration", &format!("{days}d")),
                 "this begins a new period",
             ),
             (P::Rotation, None) => {
@@ -276,7 +282,8 @@ impl<'a> PropertyGoal<'a> {
 
             (P::ApprovalRule, None) => review("approval rule", &["off"], REASON_CHANGES_SETTING),
             (P::ApprovalRule, Some(hours)) => step_for_review(
-                &ShellCommand::new("approval rule", &["on"]).option("hours", hours),
+                &ShellCommand::new("approval rule", &["on"])
+                    .option("duration", &format!("{hours}h")),
                 REASON_CHANGES_SETTING,
             ),
             (P::AcceptedRisk, None) => review("doctor reopen", &[item], REASON_CHANGES_SETTING),
@@ -287,8 +294,13 @@ impl<'a> PropertyGoal<'a> {
                     REASON_CHANGES_SETTING,
                 )
             }
-            (P::StrictPermissions, _) => review("policy strict", &[on_off], REASON_CHANGES_SETTING),
-            (P::IamPermissions, _) => review("policy iam", &[on_off], REASON_CHANGES_SETTING),
+            (P::StrictPermissions | P::IamPermissions, _) => manual(ADVICE_SETTING_REMOVED),
+            (P::HeldByMigration, Some(_)) => {
+                manual("can't be undone: change the policies and feeds that were accepted")
+            }
+            (P::HeldByMigration, None) => {
+                manual("`strongroom status` says how to accept what is held back")
+            }
             (P::AuditRetention, None) => {
                 review("audit retention set --keep-all", &[], REASON_CHANGES_SETTING)
             }
@@ -505,6 +517,10 @@ impl<'a> PropertyGoal<'a> {
     /// Returns the undo or repeat step that restores the settings of an identity provider or audit
     /// feed from their JSON.
     fn settings(&self, kind: Kind, wanted: &str) -> RemediationStep {
+        let actual = self.actual.filter(|_| !self.difference.present_unknown);
+        if let Some(step) = actual.and_then(|actual| step_for_removed_options(wanted, actual)) {
+            return step;
+        }
         match kind {
             Kind::Provider => review_with_json_options(
                 // Without this option, the command would leave the required claims as they are.
@@ -654,6 +670,21 @@ impl<'a> PropertyGoal<'a> {
     }
 }
 
+/// Returns the step for two JSON objects of options that differ only in [`REMOVED_OPTIONS`], or
+/// `None` if a command has something to set.
+fn step_for_removed_options(wanted: &str, actual: &str) -> Option<RemediationStep> {
+    let mut wanted: Map<String, Value> = serde_json::from_str(wanted).ok()?;
+    let mut actual: Map<String, Value> = serde_json::from_str(actual).ok()?;
+    let mut step = RemediationStep::Done;
+    for (name, fixed_value) in REMOVED_OPTIONS {
+        actual.remove(name);
+        if wanted.remove(name).is_some_and(|value| value != fixed_value) {
+            step = RemediationStep::Manual(format!("{name}: {ADVICE_SETTING_REMOVED}"));
+        }
+    }
+    (wanted == actual).then_some(step)
+}
+
 /// Builds a command for review whose options are the fields of the JSON object `options`.
 pub(super) fn review_with_json_options(
     words: &str,
@@ -674,6 +705,7 @@ pub(super) fn review_with_json_options(
     for (name, value) in &options {
         match (name.as_str(), value) {
             ("destination", _) => {}
+            _ if REMOVED_OPTIONS.iter().any(|(removed, _)| removed == name) => {}
             ("paused", _) => return manual("it was paused, and no command pauses it again"),
             ("access-key-id", _) => reason = REASON_NEEDS_SECRETS,
             ("keys", Value::String(keys)) => command = command.option(name, "-").input(keys),
@@ -689,4 +721,30 @@ pub(super) fn review_with_json_options(
         }
     }
     step_for_review(&command, reason)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_removed_option_is_in_no_command() {
+        let stored = r#"{"audience":["shop"],"extended-names":"off"}"#;
+        let RemediationStep::Review(command, _) =
+            review_with_json_options("identity-provider put", &["url"], stored, "")
+        else {
+            panic!("no command");
+        };
+        assert!(command.to_string().contains("--audience=shop"), "{command}");
+        assert!(!command.to_string().contains("extended"), "{command}");
+    }
+
+    #[test]
+    fn a_change_of_only_a_removed_option_cannot_be_undone() {
+        let step = |wanted| step_for_removed_options(wanted, r#"{"format":"ocsf"}"#);
+        let advice = format!("event-names: {ADVICE_SETTING_REMOVED}");
+        assert!(step(r#"{"format":"ocsf","event-names":"strongroom"}"#) == Some(manual(&advice)));
+        assert!(step(r#"{"format":"ocsf","event-names":"aws"}"#) == Some(RemediationStep::Done));
+        assert!(step(r#"{"format":"cloudtrail","event-names":"strongroom"}"#).is_none());
+    }
 }

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
-use strongroom_operations::{JournalProperty, ObjectKind, legacy::journal};
+use strongroom_operations::{JournalProperty, ObjectKind, stored_text::journal};
 
 use super::{
     plan::{self, PlannedStep},

@@ -137,11 +137,9 @@ async fn list_aliases(args: ListArgs, session: &CommandSession) -> anyhow::Resul
         let prefix =
             strongroom_admin_workflows::names::alias(args.prefix.as_deref().unwrap_or_default());
         let request =
-            ListAliasesRequest { key_id, limit: args.limit, marker, alias_prefix: prefix.clone() };
+            ListAliasesRequest { key_id, limit: args.limit, marker, alias_prefix: prefix };
         let page = with_spinner(*output, "listing aliases", client.list_aliases(request)).await?;
-        // Older nodes ignore the prefix, so filter here too.
-        aliases
-            .extend(page.aliases.into_iter().filter(|alias| alias.alias_name.starts_with(&prefix)));
+        aliases.extend(page.aliases);
         marker = page.next_marker;
         if !args.all || marker.is_empty() {
             break;

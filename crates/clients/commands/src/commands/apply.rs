@@ -41,7 +41,6 @@ use crate::{
     environment::Environment,
     output::{Output, printable},
     progress::with_spinner,
-    workflows::look_up,
 };
 
 /// The exit code of `--check` if the cluster differs from the file, and of `--strict` if there is
@@ -192,9 +191,6 @@ pub struct ApplyPlan<'a> {
     file: &'a File,
     /// The identity of the user or session that runs `strongroom apply`.
     caller: proto::WhoAmIResponse,
-    /// Whether strict permissions and IAM permissions are on. If the caller may not read these
-    /// settings, the values that refuse the fewest documents are assumed.
-    permission_settings: proto::GetStrictPermissionsResponse,
     /// The users and roles that earlier changes create, as `NAME` or `role/NAME`.
     new_principals: BTreeSet<String>,
     /// The grantees of the file that are known to exist, or that the caller may not read.
@@ -235,14 +231,6 @@ impl<'a> ApplyPlan<'a> {
             subject: String::new(),
             file,
             caller: client.who_am_i(proto::WhoAmIRequest {}).await?,
-            permission_settings: look_up(client, proto::GetStrictPermissionsRequest {})
-                .await
-                .ok()
-                .flatten()
-                .unwrap_or(proto::GetStrictPermissionsResponse {
-                    enabled: false,
-                    iam_permissions: true,
-                }),
             new_principals: BTreeSet::new(),
             checked_grantees: BTreeSet::new(),
             reuses_names,

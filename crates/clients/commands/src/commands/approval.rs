@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 
 use anyhow::Context as _;
-use clap::{Subcommand, ValueEnum, builder::RangedU64ValueParser};
+use clap::{Subcommand, ValueEnum};
 use serde::Serialize;
 use strongroom_admin_workflows::changes::{self, CompletedChange};
 use strongroom_client::proto::{
@@ -24,6 +24,9 @@ use crate::{
     result_files::ResultFiles,
     times::time_text,
 };
+
+/// How long a pending change is kept if `approval rule` has no `--duration`.
+const VALID_HOURS_DEFAULT: u32 = 24;
 
 #[derive(Subcommand)]
 pub(crate) enum ApprovalCommand {
@@ -70,12 +73,9 @@ Example:
         #[arg(value_enum)]
         rule: ApprovalRuleArg,
         /// How long a pending change is kept before it expires, 1h to 7d [default: 24h]
-        #[arg(long, value_name = "SPAN", conflicts_with = "hours",
+        #[arg(long, value_name = "SPAN",
               value_parser = durations::whole_hours_parser(1..=168))]
         duration: Option<u32>,
-        #[arg(long, hide = true, value_name = "HOURS", default_value_t = 24,
-              value_parser = RangedU64ValueParser::<u32>::new().range(1..=168))]
-        hours: u32,
     },
 }
 
@@ -171,12 +171,12 @@ pub(crate) async fn run(command: ApprovalCommand, session: CommandSession) -> an
             with_spinner(output, "rejecting the change", client.reject_change(request)).await?;
             format!("{id} is rejected")
         }
-        ApprovalCommand::Rule { rule, duration, hours } => {
+        ApprovalCommand::Rule { rule, duration } => {
             anyhow::ensure!(
                 duration.is_none() || matches!(rule, ApprovalRuleArg::On),
                 "the rule stays off until you turn it on again: leave out --duration"
             );
-            let hours = duration.unwrap_or(hours);
+            let hours = duration.unwrap_or(VALID_HOURS_DEFAULT);
             let required = rule == ApprovalRuleArg::On;
             let request = SetApprovalRuleRequest { required, valid_hours: hours };
             await_change(output, "setting the rule", client.set_approval_rule(request)).await?;

@@ -12,7 +12,7 @@ mod terminal;
 mod watch;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     net::IpAddr,
     sync::{Mutex, PoisonError},
 };
@@ -90,7 +90,7 @@ struct EventFilterArgs {
     #[arg(long, value_name = "KEY", default_value = "")]
     key_id: String,
     /// Only events of this user or role: name or id
-    #[arg(long = "user", alias = "principal", value_name = "NAME", default_value = "")]
+    #[arg(long = "user", value_name = "NAME", default_value = "")]
     principal: String,
     /// Only events of this operation, for example GenerateDataKey. May be repeated to match any of
     /// several
@@ -160,6 +160,8 @@ Examples:
   strongroom audit list --since 1h --outcome refused
   strongroom audit list --key-id orders --operation Decrypt,ReEncrypt \\
       --since yesterday --until today --all --csv > decryptions.csv")]
+// The quickstart of version 0.12.0 shows `--principal`.
+#[command(mut_arg("principal", |argument| argument.alias("principal")))]
 pub(crate) struct ListArgs {
     #[command(flatten)]
     filter: EventFilterArgs,
@@ -311,15 +313,13 @@ async fn list_audit_events(args: ListArgs, session: &CommandSession) -> anyhow::
             with_spinner(output, "reading events", event_pages::fetch_page(session, request))
                 .await?;
         let is_by_request = !filter.request_id.is_empty();
-        require_filtered(&filter, &page.events)?;
         warn_of_gaps(&page);
         if args.signed.is_some() && page.unreadable_events > 0 {
             eprintln!(
                 "note: only keys with `strongroom key record-digests KEY on` say what they sign"
             );
         }
-        complete &= page.searched_items
-            && !page.lacks_events
+        complete &= !page.lacks_events
             && page.unreadable_events == 0
             && page.lost_histories.is_empty()
             && page.gaps.is_empty();
@@ -367,11 +367,6 @@ async fn list_audit_events(args: ListArgs, session: &CommandSession) -> anyhow::
 
 /// Prints a warning for each part of the audit log that the search for this page could not cover.
 fn warn_of_gaps(page: &strongroom_client::proto::ListEventsResponse) {
-    if !page.searched_items && page.next_page_token.is_empty() {
-        eprintln!(
-            "warning: this node is older than version 0.10.0, and does not search the items of batches"
-        );
-    }
     warn_of_missing_events(page.lacks_events, &page.gaps);
     warn_of_unreadable_events(page.unreadable_events);
     for history in &page.lost_histories {
@@ -404,33 +399,6 @@ fn warn_of_missing_events(lacks_events: bool, gaps: &[AuditGap]) {
             eprintln!("warning: {}", printable(warning));
         }
     }
-}
-
-/// Fails if any event does not match the filter. Older nodes ignore conditions on encrypted fields.
-fn require_filtered(filter: &EventFilter, events: &[Event]) -> anyhow::Result<()> {
-    let address = |text: &str| text.parse::<IpAddr>().ok().map(|it| it.to_canonical());
-    let credential = filter.credential.to_lowercase();
-    let has_context = |context: &BTreeMap<String, String>| {
-        filter.encryption_context.iter().all(|(key, value)| context.get(key) == Some(value))
-    };
-    let fits = |event: &Event| {
-        (filter.request_id.is_empty() || event.request_id.eq_ignore_ascii_case(&filter.request_id))
-            && (filter.source_address.is_empty()
-                || address(&event.source_address) == address(&filter.source_address))
-            && events::single_operations(event)
-                .any(|single| has_context(single.context) || has_context(&event.encryption_context))
-            && (filter.message_digests.is_empty()
-                || events::single_operations(event).any(|single| !single.message_digest.is_empty()))
-            && (credential.is_empty()
-                || events::credential_ids(event)
-                    .any(|id| credential.starts_with(&id.to_lowercase())))
-    };
-    anyhow::ensure!(
-        events.iter().all(fits),
-        "this node is too old for --credential, --request-id, --signed, --source-address or --context: \
-         upgrade the cluster"
-    );
-    Ok(())
 }
 
 /// Prints audit events as a table at full width, for output that is not a terminal.

@@ -38,7 +38,7 @@ pub(crate) enum DebugCommand {
         #[arg(value_parser = ["error", "warn", "info", "debug", "trace", "reset"])]
         level: String,
         /// How long the level applies, at most 1d [default: 15m]
-        #[arg(long = "duration", alias = "for", value_name = "SPAN", value_parser = span_seconds)]
+        #[arg(long = "duration", value_name = "SPAN", value_parser = span_seconds)]
         length: Option<u64>,
     },
 }

@@ -1,9 +1,8 @@
 //! Arguments and helpers that the commands for users, roles and groups share.
 
-use anyhow::ensure;
 use clap::Args;
 use strongroom_admin_workflows::{application::constraint, names::Aliases, review::Grants};
-use strongroom_client::proto::{Entity, Tag};
+use strongroom_client::proto::Tag;
 
 use crate::{
     commands::{group::join_or_dash, key::tag::parse_tag},
@@ -19,32 +18,6 @@ pub(crate) struct BoundaryAndTagArgs {
     /// Tag of the new user or role. May be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse_tag)]
     pub(super) tag: Vec<Tag>,
-}
-
-impl BoundaryAndTagArgs {
-    /// Returns whether the user gave a permissions boundary or any tag.
-    pub(super) fn are_given(&self) -> bool {
-        !self.boundary.is_empty() || !self.tag.is_empty()
-    }
-}
-
-/// Fails if a user, role or group was created without its options. An older node ignores the
-/// options, which shows in a response without `created`.
-pub(super) fn require_options_applied(
-    has_options: bool,
-    created: Option<&Entity>,
-) -> anyhow::Result<()> {
-    ensure!(
-        !has_options || created.is_some(),
-        "it was created without its options, because the node is too old: delete it, and upgrade the cluster"
-    );
-    Ok(())
-}
-
-/// Returns whether the IAM path in `arn` starts with `prefix`. The command filters lists itself,
-/// because older nodes don't.
-pub(super) fn is_on_path(arn: &str, prefix: &str) -> bool {
-    arn.find('/').map_or("/", |slash| &arn[slash..]).starts_with(prefix)
 }
 
 /// Prints a table of the grants that a user or role holds, with a note if the list is incomplete.

@@ -51,7 +51,7 @@ pub(crate) struct CreateArgs {
     /// Key id, alias, or ARN
     key_id: String,
     /// Name of the user, an ARN, or the name of a service
-    #[arg(long = "user", alias = "grantee", value_name = "NAME")]
+    #[arg(long = "user", value_name = "NAME")]
     grantee: String,
     /// Operation by its name in AWS KMS, such as Decrypt; may be repeated
     #[arg(long, value_name = "NAME", required = true)]
@@ -98,7 +98,7 @@ pub(crate) struct RevokeArgs {
         ["grantee", "operation", "retiring_principal", "context_equals", "context_subset", "name"])]
     grant_id: Option<String>,
     /// Revoke the grants of this user, ARN or service instead
-    #[arg(long = "user", alias = "grantee", value_name = "NAME")]
+    #[arg(long = "user", value_name = "NAME")]
     grantee: Option<String>,
     /// Take only this operation away; may be repeated
     #[arg(long, value_name = "NAME")]

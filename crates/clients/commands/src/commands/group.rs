@@ -11,7 +11,7 @@ use strongroom_client::proto::{
 
 use crate::{
     commands::team::option::{TeamOption, warn_of_prefix},
-    commands::{EXIT_SUCCESS, entity, policy::print_success, user},
+    commands::{EXIT_SUCCESS, policy::print_success, user},
     connect::CommandSession,
     output::{CellTone, Output},
     progress::{all_pages, await_change, with_spinner},
@@ -102,12 +102,10 @@ pub(crate) async fn run(command: GroupCommand, session: CommandSession) -> anyho
         GroupCommand::Create { name, path, team } => {
             let request = CreateGroupRequest {
                 group_name: name.clone(),
-                path: team.path(&session, &name, path.clone()).await?,
+                path: team.path(&session, &name, path).await?,
                 tags: Vec::new(),
             };
-            let response =
-                with_spinner(output, "creating the group", client.create_group(request)).await?;
-            entity::require_options_applied(path.is_some(), response.created.as_ref())?;
+            with_spinner(output, "creating the group", client.create_group(request)).await?;
             warn_of_prefix(&session, &format!("group/{name}")).await;
             format!("{name} is created")
         }
@@ -180,8 +178,7 @@ pub(super) async fn fetch_all_groups(
 ) -> anyhow::Result<Vec<proto::Group>> {
     all_pages(session.output, "listing groups", async |marker| {
         let request = ListGroupsRequest { limit: 0, marker, path_prefix: path_prefix.to_owned() };
-        let mut page = session.client.list_groups(request).await?;
-        page.groups.retain(|group| entity::is_on_path(&group.arn, path_prefix));
+        let page = session.client.list_groups(request).await?;
         Ok((page.groups, page.next_marker))
     })
     .await

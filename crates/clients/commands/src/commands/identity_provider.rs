@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 use strongroom_client::proto::{
     DeleteIdentityProviderRequest, IdentityProvider, ListIdentityProvidersRequest,
-    PutIdentityProviderRequest, RequiredClaims, SealStatusRequest,
+    PutIdentityProviderRequest, RequiredClaims,
 };
 
 use crate::{
@@ -14,9 +14,8 @@ use crate::{
         EXIT_SUCCESS,
         group::join_or_dash,
         policy::{print_success, read_document},
-        user::OnOffArg,
     },
-    connect::{CommandSession, on_first_available_node},
+    connect::CommandSession,
     output::CellTone,
     progress::{all_pages, await_change, with_spinner},
     times::time_text,
@@ -54,10 +53,6 @@ pub(crate) struct PutArgs {
     /// File with additional CA certificates to trust for the provider's URL, PEM
     #[arg(long, value_name = "FILE")]
     provider_ca: Option<PathBuf>,
-    /// Whether trust policies can refer to nested claims, and to the URL with its trailing slash;
-    /// `policy lint` shows what that changes [default: on for a new provider, otherwise unchanged]
-    #[arg(long, value_name = "STATE")]
-    extended_names: Option<OnOffArg>,
     /// Refuse tokens that lack these claims, so that nobody avoids a Deny by omitting one; `none`
     /// clears the list [default: unchanged]
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
@@ -82,27 +77,17 @@ pub(crate) async fn run(
             let required_claims = args.required_claims.map(|names| RequiredClaims {
                 names: if names == ["none"] { Vec::new() } else { names },
             });
-            require_support(client, required_claims.as_ref()).await?;
             let provider = IdentityProvider {
                 required_claims,
                 url: args.url.clone(),
                 audiences: args.audience,
                 keys: text(args.keys)?.unwrap_or_default(),
                 ca: text(args.provider_ca.or(args.ca))?.unwrap_or_default(),
-                extended_names: args.extended_names.map(|state| state == OnOffArg::On),
                 ..Default::default()
             };
             let request = PutIdentityProviderRequest { provider: Some(provider) };
             let call = client.put_identity_provider(request);
             let response = await_change(output, "setting the identity provider", call).await?;
-            match args.extended_names {
-                Some(OnOffArg::On) => require_extended_names(client, &args.url).await?,
-                Some(OnOffArg::Off) => eprintln!(
-                    "warning: a final slash or a nested claim matches nobody, even in a Deny. \
-                     `strongroom policy lint` names those statements"
-                ),
-                None => {}
-            }
             if !response.problem.is_empty() {
                 eprintln!("note: the node can't get the provider's keys: {}", response.problem);
             }
@@ -120,44 +105,6 @@ pub(crate) async fn run(
     };
     print_success(output, text)?;
     Ok(EXIT_SUCCESS)
-}
-
-/// Fails if claims are to be required in a cluster whose older nodes would ignore that setting.
-pub(super) async fn require_support(
-    client: &strongroom_client::Client,
-    required_claims: Option<&RequiredClaims>,
-) -> anyhow::Result<()> {
-    /// The cluster version in which providers can require claims.
-    const VERSION_WITH_REQUIRED_CLAIMS: u32 = 24;
-    if required_claims.is_some_and(|claims| !claims.names.is_empty()) {
-        let status = on_first_available_node(client, async |node| {
-            node.rpc(SealStatusRequest::default()).await
-        });
-        anyhow::ensure!(
-            status.await.ok().is_none_or(|it| it.cluster_version >= VERSION_WITH_REQUIRED_CLAIMS),
-            "upgrade all nodes before you require claims"
-        );
-    }
-    Ok(())
-}
-
-/// Fails if the provider was stored without extended names, because an older node ignores that
-/// setting.
-pub(super) async fn require_extended_names(
-    client: &strongroom_client::Client,
-    url: &str,
-) -> anyhow::Result<()> {
-    let request = strongroom_client::proto::GetIdentityProviderRequest { url: url.to_owned() };
-    let stored = crate::workflows::look_up(client, request)
-        .await
-        .ok()
-        .flatten()
-        .and_then(|found| found.provider);
-    anyhow::ensure!(
-        stored.is_none_or(|provider| provider.extended_names()),
-        "the provider is set without extended names: upgrade the cluster"
-    );
-    Ok(())
 }
 
 pub(super) async fn fetch_identity_providers(
@@ -187,9 +134,6 @@ async fn print_identity_providers(session: &CommandSession) -> anyhow::Result<()
         ca: &'a str,
         /// When the OIDC identity provider was added, in Unix milliseconds.
         created_ms: u64,
-        /// Whether policies can name this OIDC provider with a final slash, and refer to its nested
-        /// claims.
-        extended_names: bool,
         /// The claims without which a token is refused.
         required_claims: &'a [String],
     }
@@ -207,12 +151,11 @@ async fn print_identity_providers(session: &CommandSession) -> anyhow::Result<()
             keys: &provider.keys,
             ca: &provider.ca,
             created_ms: provider.created_ms,
-            extended_names: provider.extended_names(),
             required_claims: required_claims_of(provider),
         });
         return output.json(&ProviderListView { providers: providers.collect() });
     }
-    let mut table = output.table(["URL", "AUDIENCES", "KEYS", "CREATED", "EXTENDED NAMES"]);
+    let mut table = output.table(["URL", "AUDIENCES", "KEYS", "CREATED"]);
     for provider in &providers {
         if let names @ [_, ..] = required_claims_of(provider) {
             eprintln!(
@@ -227,7 +170,6 @@ async fn print_identity_providers(session: &CommandSession) -> anyhow::Result<()
             output.cell(join_or_dash(&provider.audiences), CellTone::Plain),
             output.cell(keys, CellTone::Plain),
             output.cell(time_text(provider.created_ms), CellTone::Faint),
-            output.cell(if provider.extended_names() { "on" } else { "off" }, CellTone::Plain),
         ]);
     }
     output.show(&table)

@@ -130,10 +130,6 @@ pub(crate) async fn run(
     if session.settings.identity.is_none() {
         bail!("init needs an operator certificate: give --cert and --key");
     }
-    let is_encrypted = [!request.holders.is_empty(), !request.token_recipient.is_empty()];
-    if is_encrypted.contains(&true) || !args.unsealer.is_empty() {
-        shares::require_holder_support(session.client.nodes()).await?;
-    }
     let paths = args
         .share_dir
         .as_deref()
@@ -142,7 +138,9 @@ pub(crate) async fn run(
     let secret_files = match &args.share_dir {
         Some(folder) => open_and_test_files(folder, &paths, args.force.into())?,
         None => {
-            confirm_printing_shares(args.yes || is_encrypted == [true; 2], request.shares)?;
+            let is_all_encrypted =
+                !request.holders.is_empty() && !request.token_recipient.is_empty();
+            confirm_printing_shares(args.yes || is_all_encrypted, request.shares)?;
             Vec::new()
         }
     };

@@ -106,9 +106,7 @@ impl InheritedSettings {
             text.lines().for_each(|line| eprintln!("    {}", crate::output::printable(line)))
         };
         if self.settings.is_empty() {
-            eprintln!(
-                "No settings were taken over. Members before version 0.11.0 send none: copy theirs by hand."
-            );
+            eprintln!("No settings were taken over from the other members.");
         } else {
             eprintln!("Taken over from the other members:");
             indented(&self.settings.join(", "));

@@ -11,7 +11,6 @@ use serde_json::{Value, json};
 use strongroom_admin_workflows::{Calls as _, lock_out, optional::Optional, shell::shell_quote};
 use strongroom_base::limits::SUSPECTS_MAX;
 use strongroom_client::proto::LockedPerson;
-use strongroom_operations::Reason;
 
 use self::suspects::LockOutTargets;
 use crate::{
@@ -64,14 +63,7 @@ pub(crate) async fn run(args: LockOutArgs, session: CommandSession) -> anyhow::R
     if !targets.names_and_credentials.is_empty() {
         let call =
             lock_out::lock_out(&session, targets.names_and_credentials, unix_ms(), &mut warnings);
-        persons = with_spinner(output, "locking out", call).await.map_err(|error| {
-            match CommandSession::reason(&error) {
-                Reason::MemberTooOld | Reason::Unimplemented => {
-                    error.context("until all nodes are upgraded, use `strongroom user revoke`")
-                }
-                _ => error,
-            }
-        })?;
+        persons = with_spinner(output, "locking out", call).await?;
     }
     persons
         .iter()

@@ -4,7 +4,6 @@
 mod inline;
 mod lint;
 mod simulate;
-mod switches;
 mod versions;
 
 use std::{
@@ -30,9 +29,8 @@ use strongroom_policy::{PolicyDocument, PolicyKind, Team};
 pub(crate) use self::lint::lint_file;
 use crate::{
     commands::{
-        EXIT_SUCCESS, entity,
+        EXIT_SUCCESS,
         team::option::{TeamOption, warn_of_prefix},
-        user::OnOffArg,
     },
     connect::CommandSession,
     files,
@@ -110,25 +108,6 @@ Example:
     },
     /// Check policies for mistakes, such as mistyped actions or ineffective statements
     Lint(lint::LintArgs),
-    /// Show or set strict permissions: requests need every action that AWS requires
-    #[command(after_help = "\
-In AWS, some parameters need a second action: for example, CreateKey with tags also needs
-kms:TagResource. With strict permissions, a policy must allow that action. A Deny of it always
-applies. New clusters are strict. In an upgraded cluster, first run `strongroom policy lint` to
-see who would be refused.")]
-    Strict {
-        /// New setting; omit it to show the current one
-        state: Option<OnOffArg>,
-    },
-    /// Show or set IAM permissions: whether iam: actions in policies take effect
-    #[command(after_help = "\
-With IAM permissions, policies control who can manage individual users, roles, groups and
-policies. They are on in new clusters, and off in upgraded ones until you turn them on. First run
-`strongroom policy lint` to see what would change.")]
-    Iam {
-        /// New setting; omit it to show the current one
-        state: Option<OnOffArg>,
-    },
     /// Show the versions of a policy, each as a diff
     Versions {
         /// Name of the policy
@@ -281,12 +260,6 @@ pub(crate) async fn run(command: PolicyCommand, session: CommandSession) -> anyh
             return Ok(EXIT_SUCCESS);
         }
         PolicyCommand::Lint(args) => return lint::lint_cluster(&args, &session).await,
-        PolicyCommand::Strict { state } => {
-            return switches::show_or_set_strict_permissions(state, &session).await;
-        }
-        PolicyCommand::Iam { state } => {
-            return switches::show_or_set_iam_permissions(state, &session).await;
-        }
         PolicyCommand::Versions { name } => {
             return versions::show_policy_versions(name, &session).await;
         }
@@ -493,8 +466,7 @@ pub(super) async fn fetch_all_policies(
 ) -> anyhow::Result<Vec<proto::Policy>> {
     all_pages(session.output, "listing policies", async |marker| {
         let request = ListPoliciesRequest { limit: 0, marker, path_prefix: path_prefix.to_owned() };
-        let mut page = session.client.list_policies(request).await?;
-        page.policies.retain(|policy| entity::is_on_path(&policy.arn, path_prefix));
+        let page = session.client.list_policies(request).await?;
         Ok((page.policies, page.next_marker))
     })
     .await

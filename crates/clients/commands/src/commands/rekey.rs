@@ -138,9 +138,6 @@ async fn begin_rekey(args: &BeginArgs, session: &CommandSession) -> anyhow::Resu
     files::create_private_directory(&args.share_dir)?;
     let token_path = args.share_dir.join("rekey-token");
     require_rekey_unfinished(args, session, &token_path).await?;
-    if !holders.is_empty() || !args.unsealer.is_empty() {
-        shares::require_holder_support(std::slice::from_ref(node)).await?;
-    }
     let token = init::load_or_create_init_token(&token_path)?;
     let request = |show_shares| BeginRekeyRequest {
         shares: count,
@@ -154,7 +151,8 @@ async fn begin_rekey(args: &BeginArgs, session: &CommandSession) -> anyhow::Resu
     let first = BeginRekeyRequest { discard_other: args.discard, ..request(false) };
     let mut response = with_spinner(output, "beginning the rekey", node.begin_rekey(first)).await?;
     if response.stage() == RekeyStage::Agreeing {
-        // Ignore errors, because an older node does not report the ceremony's parameters.
+        // The rekey has begun, so an error here must not hide its id. Each holder checks the
+        // parameters again before entering a share.
         drop(shares::show_ceremony_parameters(node, &response.rekey_id).await);
         print_holder_instructions(
             (count, args.threshold),

@@ -189,7 +189,6 @@ pub(crate) async fn run(command: RoleCommand, session: CommandSession) -> anyhow
         }
         RoleCommand::Create { name, trust, path, limits, settings, team } => {
             let trust_policy = read_document(&trust)?;
-            let has_limits = limits.are_given();
             let request = CreateRoleRequest {
                 role_name: name.clone(),
                 trust_policy: trust_policy.clone(),
@@ -207,7 +206,6 @@ pub(crate) async fn run(command: RoleCommand, session: CommandSession) -> anyhow
                 call,
             )
             .await?;
-            entity::require_options_applied(has_limits, response.created.as_ref())?;
             print_advice(&response.advice);
             warn_of_prefix(&session, &format!("role/{name}")).await;
             format!("{name} is created")
@@ -357,10 +355,7 @@ pub(super) async fn fetch_all_roles(
 ) -> anyhow::Result<Vec<proto::IamRole>> {
     all_pages(session.output, "listing roles", async |marker| {
         let request = ListRolesRequest { limit: 0, marker, path_prefix: path_prefix.to_owned() };
-        let mut page = session.client.list_roles(request).await?;
-        page.roles.retain(|role| {
-            entity::is_on_path(role.principal.as_ref().map_or("", |role| &role.arn), path_prefix)
-        });
+        let page = session.client.list_roles(request).await?;
         Ok((page.roles, page.next_marker))
     })
     .await
@@ -375,8 +370,6 @@ async fn assume_role(args: AssumeArgs, session: &CommandSession) -> anyhow::Resu
     let (role, session_name) = (args.role, args.session);
     let duration_seconds = args.duration.unwrap_or(0);
     let policy = args.policy.as_deref().map(read_document).transpose()?.unwrap_or_default();
-    let has_limits =
-        !args.policy_arn.is_empty() || !args.tag.is_empty() || args.source_identity.is_some();
     let mut response = if let Some(file) = &args.web_identity_token_file {
         let web_identity_token = files::read_secret_text(file)?.as_str().to_owned();
         let request = AssumeRoleWithWebIdentityRequest {
@@ -406,11 +399,6 @@ async fn assume_role(args: AssumeArgs, session: &CommandSession) -> anyhow::Resu
     };
     let token = Zeroizing::new(std::mem::take(&mut response.token));
     let secret = Zeroizing::new(std::mem::take(&mut response.secret_access_key));
-    anyhow::ensure!(
-        !has_limits || !response.assumed_role_id.is_empty(),
-        "this node is older than version 0.9.0, and ignores --policy-arn, --tag and --source-identity: \
-         upgrade the cluster"
-    );
     let line = Zeroizing::new(format!("{}\n", *token));
     result_files.deliver([line.as_bytes()], output, "token", |[shown]| {
         let token_file = args.token_out.as_ref().filter(|_| !shown);

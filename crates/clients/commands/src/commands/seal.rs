@@ -1,19 +1,12 @@
 //! `strongroom seal`: seals one node, or the whole cluster.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use clap::Args;
-use futures::{
-    StreamExt as _,
-    future::{join_all, select_ok},
-    stream::FuturesUnordered,
-};
+use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use strongroom_client::{
     Node,
-    proto::{
-        ListMembersRequest, MarkClusterSealedRequest, MarkClusterSealedResponse, Member,
-        MemberChange, NodeState, SealStatusResponse,
-    },
+    proto::{MarkClusterSealedRequest, MarkClusterSealedResponse, NodeState, SealStatusResponse},
     reason,
 };
 
@@ -53,11 +46,6 @@ pub(crate) async fn seal(args: SealArgs, session: CommandSession) -> anyhow::Res
         true => (nodes, commit_cluster_seal_mark(nodes).await),
         false => (&nodes[..1], MarkClusterSealedResponse::default()),
     };
-    let mut listed = Vec::new();
-    if args.all && !mark.nodes_sealed {
-        let listing = tokio::time::timeout(MARKING_TIMEOUT, members_from_old_nodes(&session));
-        listed = listing.await.ok().flatten().unwrap_or_default();
-    }
     let seals = chosen.iter().map(|node| seal_node(node, mark.nodes_sealed));
     let statuses = with_spinner(session.output, "sealing", join_all(seals)).await;
     let code = print_seal_statuses(session.output, &statuses)?;
@@ -68,7 +56,7 @@ pub(crate) async fn seal(args: SealArgs, session: CommandSession) -> anyhow::Res
         return Ok(code);
     }
     let stay_sealed = check_nodes_stay_sealed(&statuses, args.all, mark.marked);
-    let are_sealed = !args.all || are_all_members_sealed(&statuses, &listed).await;
+    let are_sealed = !args.all || are_all_members_sealed(&statuses).await;
     Ok(if stay_sealed && are_sealed { code } else { EXIT_NODE_FAILED })
 }
 
@@ -90,17 +78,6 @@ async fn commit_cluster_seal_mark(nodes: &[Node]) -> MarkClusterSealedResponse {
         }
     }
     MarkClusterSealedResponse::default()
-}
-
-/// Fetches the member list from nodes before version 0.10.0, which report it only while unsealed
-/// and only to a token. Returns `None` for newer nodes.
-async fn members_from_old_nodes(session: &CommandSession) -> Option<Vec<Member>> {
-    let calls = session.client.nodes().iter().map(|node| Box::pin(node.status()));
-    let (status, _) = select_ok(calls).await.ok()?;
-    if !status.members.is_empty() {
-        return None;
-    }
-    Some(session.client.list_members(ListMembersRequest {}).await.ok()?.members)
 }
 
 /// Seals one node, and returns its seal status afterwards. A node that is already sealed counts as
@@ -129,11 +106,11 @@ fn is_sealed_or_uninitialised(state: NodeState) -> bool {
 /// Returns whether every member is known to be sealed, from its own response or from another node's
 /// report, and warns about each that is not. This is needed if the cluster's mark did not seal the
 /// nodes.
-async fn are_all_members_sealed(statuses: &[NodeSealResult<'_>], listed: &[Member]) -> bool {
+async fn are_all_members_sealed(statuses: &[NodeSealResult<'_>]) -> bool {
     let reached = statuses.iter().filter(|(_, status)| status.is_ok());
     let responses = join_all(reached.map(|(node, _)| node.status())).await;
     let responded: Vec<_> = responses.iter().flatten().collect();
-    if listed.is_empty() && responded.iter().all(|status| status.members.is_empty()) {
+    if responded.iter().all(|status| status.members.is_empty()) {
         eprintln!(
             "warning: these nodes don't name their members: check that you gave the address of each"
         );
@@ -143,11 +120,7 @@ async fn are_all_members_sealed(statuses: &[NodeSealResult<'_>], listed: &[Membe
         .filter_map(|status| status.seal.as_ref())
         .map(|seal| (seal.node_id, seal.state()));
     let mut are_sealed = responded.len() == responses.len();
-    // The nodes' latest reports override the member list that was fetched before sealing.
-    let listed = listed.iter().filter(|member| member.change() != MemberChange::Awaited);
-    let mut states: BTreeMap<_, _> =
-        listed.map(|member| (member.node_id, member.state())).collect();
-    states.extend(unasked_members(&responded));
+    let mut states = unasked_members(&responded);
     // Every direct response counts, even if two processes claim the same node id.
     states.retain(|id, _| direct_states.clone().all(|(asked_id, _)| asked_id != *id));
     for (id, _) in

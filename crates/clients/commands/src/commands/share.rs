@@ -108,7 +108,10 @@ async fn verify_share_with_cluster(
 
     let present = Destination { address: response.addresses, ca: response.ca };
     let is_known = !present.address.is_empty() && !present.ca.is_empty();
-    ensure!(is_known || args.save.is_none(), "the node does not tell its members: upgrade it");
+    ensure!(
+        is_known || args.save.is_none(),
+        "the node does not know the addresses of the members yet: try again later"
+    );
     let (new_file, target, existing) = match (&file, path, &args.save) {
         (Some(file), _, Some(target)) => {
             (file.with_destination(present), target, OverwritePolicy::Refuse)

@@ -58,7 +58,7 @@ pub(crate) struct SignArgs {
     #[arg(long)]
     host: bool,
     /// How long the certificate is valid, such as 10m or 30d
-    #[arg(long = "duration", alias = "ttl", value_name = "SPAN", default_value = "1h", value_parser = span_seconds)]
+    #[arg(long = "duration", value_name = "SPAN", default_value = "1h", value_parser = span_seconds)]
     ttl: u64,
     /// What the user may do, such as permit-pty; `none` for nothing. May be repeated [default: as ssh-keygen]
     #[arg(long = "extension", value_name = "NAME", value_delimiter = ',', conflicts_with = "host")]

@@ -309,9 +309,7 @@ fn backup_exposure_line(statuses: &[&NodeStatusResponse]) -> Option<String> {
 /// Returns a line for each program version that the nodes run, and one for the cluster version in
 /// use.
 fn version_lines(statuses: &[&NodeStatusResponse]) -> Vec<String> {
-    // Programs before 0.9.0 report only their version, which is in the table.
     let seals = statuses.iter().filter_map(|status| status.seal.as_ref());
-    let seals = seals.filter(|seal| !seal.commit.is_empty());
     let mut nodes = BTreeMap::<_, Vec<&str>>::new();
     for seal in seals.clone() {
         let program = (&seal.version, &seal.commit, seal.cluster_version_max);
@@ -410,9 +408,8 @@ fn problem_lines(statuses: &[&NodeStatusResponse], now: u64) -> Vec<String> {
                 lines.push(format!("{name} refuses uses of keys: {}", status.uses_refused));
             }
         }
-        // An older node does not report its clock.
         let apart = status.clock_ms.abs_diff(now);
-        if status.clock_ms != 0 && apart > CLOCK_SKEW_MAX_MS {
+        if apart > CLOCK_SKEW_MAX_MS {
             let side = if status.clock_ms > now { "ahead of" } else { "behind" };
             let apart = span_text(apart);
             lines.push(format!("The clock of {name} is {apart} {side} this machine's"));
@@ -493,23 +490,21 @@ mod tests {
         let node = |name: &str, commit: &str, cluster_version_max| NodeStatusResponse {
             seal: Some(SealStatusResponse {
                 node_name: name.to_owned(),
-                version: "0.9.0".to_owned(),
+                version: "0.12.0".to_owned(),
                 commit: commit.to_owned(),
                 cluster_version_max,
-                cluster_version: cluster_version_max.min(9),
+                cluster_version: 24,
                 ..SealStatusResponse::default()
             }),
             ..NodeStatusResponse::default()
         };
-        let nodes =
-            [node("a", "abc", 9), node("b", "def", 10), node("c", "abc", 9), node("d", "", 0)];
+        let nodes = [node("a", "abc", 24), node("b", "def", 25), node("c", "abc", 24)];
         let lines = [
-            "Version 0.9.0 (commit abc, cluster version 9): a, c",
-            "Version 0.9.0 (commit def, cluster version 10): b",
-            "Cluster version in use: 9",
+            "Version 0.12.0 (commit abc, cluster version 24): a, c",
+            "Version 0.12.0 (commit def, cluster version 25): b",
+            "Cluster version in use: 24",
         ];
         assert_eq!(version_lines(&nodes.each_ref()), lines);
-        assert!(version_lines(&[&nodes[3]]).is_empty());
     }
 
     #[test]
@@ -553,7 +548,6 @@ mod tests {
         let now = 100 * DAY_MS;
         let mut node = status(NodeState::Unsealed);
         node.seal.get_or_insert_default().node_name = "a".to_owned();
-        assert!(problem_lines(&[&node], now).is_empty(), "an older node tells neither");
         node.clock_ms = now - CLOCK_SKEW_MAX_MS;
         node.cluster_time_ahead_ms = CLOCK_SKEW_MAX_MS;
         assert!(problem_lines(&[&node], now).is_empty());

@@ -19,7 +19,7 @@ use crate::{
     connect::CommandSession,
     files::FilePrivacy,
     output::CellTone,
-    progress::{all_pages, with_spinner},
+    progress::all_pages,
     result_files::ResultFiles,
     times::span_seconds,
 };
@@ -52,9 +52,6 @@ pub(crate) enum TeamCommand {
         /// Name of the team
         #[arg(value_parser = parse_team_name)]
         name: Team,
-        /// Whether only the team may create names and aliases with its prefix [default: unchanged]
-        #[arg(long, value_name = "STATE")]
-        reserve_prefix: Option<user::OnOffArg>,
     },
 }
 
@@ -75,7 +72,7 @@ pub(crate) struct CreateArgs {
     #[arg(long)]
     adopt_keys: bool,
     /// How long the lead's token is valid
-    #[arg(long = "duration", alias = "ttl", value_name = "SPAN", default_value = "90d", value_parser = span_seconds)]
+    #[arg(long = "duration", value_name = "SPAN", default_value = "90d", value_parser = span_seconds)]
     ttl: u64,
     /// Write the lead's token to this file, instead of showing it
     #[arg(long, value_name = "FILE")]
@@ -107,9 +104,7 @@ pub(crate) async fn run(command: TeamCommand, session: CommandSession) -> anyhow
                 .await
                 .map(|()| EXIT_SUCCESS);
         }
-        TeamCommand::Update { name, reserve_prefix } => {
-            boundary::update_team(&name, reserve_prefix, &session).await?
-        }
+        TeamCommand::Update { name } => boundary::update_team(&name, &session).await?,
     };
     policy::print_success(session.output, result_line).map(|()| EXIT_SUCCESS)
 }
@@ -125,11 +120,6 @@ pub(crate) async fn fetch_team_policy(
     };
     let policy = policy.filter(|policy| teams::team_of_policy(policy).is_some());
     policy.with_context(|| format!("there is no team {}: see `strongroom team list`", team.name()))
-}
-
-/// Returns the tag on a team's policy which marks the team's name prefix as reserved.
-fn reserved_prefix_tag() -> Tag {
-    Tag { tag_key: Team::RESERVED_TAG.to_owned(), tag_value: String::new() }
 }
 
 /// Warns of users, roles, groups, policies and aliases that have a team's name prefix, but are not
@@ -159,18 +149,6 @@ async fn create_team(args: CreateArgs, session: &CommandSession) -> anyhow::Resu
     let result_files =
         ResultFiles::open_and_test([(&args.token_out, FilePrivacy::Owner)], args.force.into())?;
 
-    let switches = with_spinner(
-        *output,
-        "asking",
-        client.get_strict_permissions(GetStrictPermissionsRequest {}),
-    )
-    .await?;
-    for (name, is_on) in [("strict", switches.enabled), ("iam", switches.iam_permissions)] {
-        ensure!(
-            is_on,
-            "teams need `strongroom policy {name} on`. `strongroom policy lint` shows first what that changes"
-        );
-    }
     let present = find_principal_unless_deleted(session, &lead, args.reuse_name).await?;
     let policy_name = team.policy_name();
     ensure!(
@@ -227,7 +205,7 @@ async fn create_team_policy(team: &Team, session: &CommandSession) -> anyhow::Re
         document: team.initial_policy(partition, account),
         path: Team::ROOT.to_owned(),
         description: format!("Boundary of the team {}, and the rights of its leads", team.name()),
-        tags: vec![reserved_prefix_tag()],
+        tags: Vec::new(),
     };
     session.client.create_policy(request).await?;
     Ok(())
@@ -281,22 +259,19 @@ async fn fetch_all_teams(session: &CommandSession) -> anyhow::Result<Vec<Team>> 
 async fn print_team_list(session: &CommandSession) -> anyhow::Result<()> {
     let output = session.output;
     let mut views = Vec::new();
-    let mut table = output.table(["TEAM", "PATH", "BOUNDARY", "PREFIX", "SHARED KEYS"]);
+    let mut table = output.table(["TEAM", "PATH", "BOUNDARY", "SHARED KEYS"]);
     for team in fetch_all_teams(session).await? {
         // Ignore errors, because listing teams must work without permission to read policies.
         let policy = crate::workflows::look_up(&session.client, teams::policy_request(&team)).await;
         let policy = policy.ok().flatten().and_then(|response| response.policy);
-        let is_reserved = policy.as_ref().map(teams::reserves_prefix);
         let shares = policy.and_then(|policy| {
             TeamBoundary::new(&team, &policy.arn, &policy.document).shares().ok()
         });
         views.push(json!({
             "name": team.name(), "path": team.path(), "policy_name": team.policy_name(),
-            "reserves_prefix": is_reserved, "shared_keys": shares,
+            "shared_keys": shares,
         }));
 
-        let prefix = is_reserved
-            .map_or("unknown", |is_reserved| if is_reserved { "reserved" } else { "open" });
         let shares = shares.map_or("unknown".to_owned(), |shares| {
             let each = shares
                 .into_iter()
@@ -304,7 +279,7 @@ async fn print_team_list(session: &CommandSession) -> anyhow::Result<()> {
             group::join_or_dash(&Vec::from_iter(each))
         });
         table.add_row(
-            [team.name(), &team.path(), &team.policy_name(), prefix, &shares]
+            [team.name(), &team.path(), &team.policy_name(), &shares]
                 .map(|text| output.cell(text, CellTone::Plain)),
         );
     }

@@ -699,7 +699,7 @@ mod tests {
             addresses: vec![],
             write_config: true,
             port: config::DEFAULT_CLIENT_PORT,
-            lifetime: CertificateLifetimeArgs { duration: None, days: 30 },
+            lifetime: CertificateLifetimeArgs { duration: Some(30) },
         };
         assert_eq!(
             create_cluster_tls_files(&args).unwrap().cluster,

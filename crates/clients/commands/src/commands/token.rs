@@ -63,13 +63,13 @@ Examples:
   strongroom token create --user ann --role auditor")]
 pub(crate) struct CreateArgs {
     /// Name of the user; a user that does not exist is created
-    #[arg(long = "user", alias = "principal", value_name = "NAME")]
+    #[arg(long = "user", value_name = "NAME")]
     principal: String,
     /// Fixed role of the token
     #[arg(long, value_name = "ROLE")]
     role: RoleArg,
     /// How long the token is valid, for example 12h or 90d [default: forever]
-    #[arg(long = "duration", alias = "ttl", value_name = "SPAN", value_parser = span_seconds)]
+    #[arg(long = "duration", value_name = "SPAN", value_parser = span_seconds)]
     ttl: Option<u64>,
     /// Write the token to a file of mode 0600 instead of showing it
     #[arg(long, value_name = "FILE")]
@@ -106,7 +106,7 @@ pub(crate) struct RevokeArgs {
     #[arg(conflicts_with_all = ["role", "principal"])]
     token_id: Option<String>,
     /// Revoke the tokens of this user; with --role, only those that have that role
-    #[arg(long = "user", alias = "principal", value_name = "NAME")]
+    #[arg(long = "user", value_name = "NAME")]
     principal: Option<String>,
     /// Revoke every token issued so far for this role, except the one that you are using
     #[arg(long, value_name = "ROLE")]

@@ -24,8 +24,6 @@ use crate::{
 pub(super) const EXIT_NODE_FAILED: u8 = 1;
 /// The pause between two status requests to a node that is verifying its state against the others.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// The cluster version from which a node verifies a share even though it is already unsealed.
-const VERSION_CHECKING_UNNEEDED_SHARES: u32 = 11;
 
 #[derive(Args)]
 #[command(after_help = "\
@@ -82,16 +80,10 @@ pub(crate) async fn unseal(args: UnsealArgs, session: CommandSession) -> anyhow:
     let missed =
         with_spinner(session.output, "asking for the members", missed_members(&statuses)).await;
     let is_complete = missed.as_ref().is_some_and(Vec::is_empty);
-    if let Some(note) = unneeded_share_note(&statuses).filter(|_| were_unsealed) {
-        let lacks_members = missed.as_ref().is_some_and(|it| !it.is_empty());
-        eprintln!(
-            "{}",
-            if lacks_members {
-                note.replace("Every node", "Every given node")
-            } else {
-                note.to_owned()
-            }
-        );
+    if were_unsealed && statuses.iter().all(|(_, status)| status.is_ok()) {
+        let lacks_members = missed.as_ref().is_some_and(|missed| !missed.is_empty());
+        let nodes = if lacks_members { "Every given node" } else { "Every node" };
+        eprintln!("{nodes} was unsealed already. The share is correct, and would unseal them.");
     }
     let code = print_seal_statuses(session.output, &statuses)?;
     for (node, state) in missed.iter().flatten() {
@@ -126,20 +118,6 @@ async fn missed_members(statuses: &[NodeSealResult<'_>]) -> Option<Vec<(u64, &'s
 async fn submit_share<'a>(node_result: NodeSealResult<'a>, share: &str) -> NodeSealResult<'a> {
     let (node, status) = node_result;
     if status.is_err() { (node, status) } else { (node, node.submit_share(share).await) }
-}
-
-/// Returns a note on whether the share was verified, for the case that all nodes were already
-/// unsealed.
-fn unneeded_share_note(statuses: &[NodeSealResult<'_>]) -> Option<&'static str> {
-    let all: Option<Vec<_>> = statuses.iter().map(|(_, status)| status.as_ref().ok()).collect();
-    Some(
-        if all?.iter().any(|status| status.cluster_version_max >= VERSION_CHECKING_UNNEEDED_SHARES)
-        {
-            "Every node was unsealed already. The share is correct, and would unseal them."
-        } else {
-            "Every node was unsealed already, and runs a version that does not check the share then."
-        },
-    )
 }
 
 /// Waits until a node that has enough shares finishes verifying its state, or until the deadline.

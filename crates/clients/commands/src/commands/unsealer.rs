@@ -73,7 +73,7 @@ Example:
   strongroom --profile operator maintenance open --duration 2h")]
     Open {
         /// How long the window stays open, at most 1d
-        #[arg(long = "duration", alias = "for", value_name = "SPAN", default_value = "4h", value_parser = span_seconds)]
+        #[arg(long = "duration", value_name = "SPAN", default_value = "4h", value_parser = span_seconds)]
         length: u64,
         /// A node that is down for longer than this needs shares to unseal [default: 15m]
         #[arg(long, value_name = "SPAN", value_parser = span_seconds)]

@@ -185,16 +185,13 @@ pub(crate) async fn run(command: UserCommand, session: CommandSession) -> anyhow
     let output = *output;
     match command {
         UserCommand::Create { name, path, limits, team } => {
-            let has_limits = limits.are_given();
             let request = CreateUserRequest {
                 principal_name: name.clone(),
                 path: team.path(&session, &name, path).await?,
                 permissions_boundary: team.boundary(limits.boundary),
                 tags: limits.tag,
             };
-            let response =
-                with_spinner(output, "creating the user", client.create_user(request)).await?;
-            entity::require_options_applied(has_limits, response.created.as_ref())?;
+            with_spinner(output, "creating the user", client.create_user(request)).await?;
             warn_of_prefix(&session, &name).await;
             print_success(output, format!("{name} is created"))?;
         }
@@ -404,9 +401,7 @@ pub(super) async fn fetch_matching_users(
     filter: &ListUsersRequest,
 ) -> anyhow::Result<Vec<proto::User>> {
     all_pages(session.output, "listing users", async |marker| {
-        let mut page =
-            session.client.list_users(ListUsersRequest { marker, ..filter.clone() }).await?;
-        page.users.retain(|user| entity::is_on_path(&user.arn, &filter.path_prefix));
+        let page = session.client.list_users(ListUsersRequest { marker, ..filter.clone() }).await?;
         Ok((page.users, page.next_marker))
     })
     .await

@@ -1,7 +1,7 @@
 //! Hints that tell the user what to do after a request has failed.
 
 use strongroom_client::{Code, Error};
-use strongroom_operations::{ErrorCause, Reason, legacy};
+use strongroom_operations::{ErrorCause, Reason};
 use strongroom_policy::{Action, ActionResourceType};
 
 use crate::output::printable;
@@ -146,21 +146,14 @@ fn error_metadata_value<'a>(error: &'a Error, name: &str) -> Option<&'a str> {
     error.metadata().get(name).map(String::as_str)
 }
 
-/// Returns the specific cause of a request's error, from its metadata or, for an older node, from
-/// its message.
+/// Returns the specific cause of a request's error, if its metadata names one.
 fn find_error_cause(error: &Error) -> Option<ErrorCause> {
-    match error_metadata_value(error, ErrorCause::FIELD) {
-        Some(name) => ErrorCause::from_name(name),
-        None => legacy::infer_cause(Reason::of(error.reason()), error.message()),
-    }
+    ErrorCause::from_name(error_metadata_value(error, ErrorCause::FIELD)?)
 }
 
 /// Returns the caller's team and the denied action, if the caller belongs to a team.
 fn team_and_action(error: &Error) -> Option<(&str, &str)> {
-    match error_metadata_value(error, "action") {
-        Some(action) => Some((error_metadata_value(error, "team")?, action)),
-        None => legacy::parse_team_and_action(error.message()),
-    }
+    error_metadata_value(error, "team").zip(error_metadata_value(error, "action"))
 }
 
 /// Returns the hint for a team member who was denied `action`. A denial does not reveal whether a

@@ -88,10 +88,6 @@ impl KeyIdHistory {
     /// Returns the id to report, based on the `id` that follows from the cluster's state. The id is
     /// on disk when this returns.
     pub(super) fn advance(&mut self, mut id: KubernetesKeyId) -> anyhow::Result<KubernetesKeyId> {
-        // An older cluster reports no generation, so each machine counts for itself.
-        if let Some(last) = self.last.as_ref().filter(|_| id.turn == 0) {
-            id.turn = last.turn + u32::from(last.arn != id.arn);
-        }
         while self.would_repeat_earlier_id(&id) {
             id.turn += 1;
         }
@@ -154,13 +150,13 @@ mod tests {
     }
 
     #[test]
-    fn no_id_comes_back_from_a_cluster_without_generations() {
-        assert_eq!(given_out("a#1 a#1 a#2 a#1 a#2 b#1 a#2"), "a#1 a#1 a#2 a#1.1 a#2.1 b#1.2 a#2.3");
+    fn an_earlier_version_of_a_key_gets_a_new_id() {
+        assert_eq!(given_out("a#1.70 a#2.70 a#1.70"), "a#1.70 a#2.70 a#1.71");
     }
 
     #[test]
     fn an_old_and_a_new_machine_agree() {
-        assert_eq!(given_out("a#1 b#1 a#1.70 b#1.30 a#1.50"), "a#1 b#1.1 a#1.70 b#1.30 a#1.50");
+        assert_eq!(given_out("a#1 a#1.70 b#1.30 a#1.50"), "a#1 a#1.70 b#1.30 a#1.50");
         assert_eq!(given_out("a#1.50"), "a#1.50");
     }
 

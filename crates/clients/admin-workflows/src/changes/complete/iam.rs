@@ -23,10 +23,6 @@ pub(super) async fn complete_iam_change<C: Calls>(
     let audiences = parts.all_values("audience");
     let thumbprints = text("thumbprints").split_whitespace().map(str::to_owned).collect();
     match operation {
-        Operation::SetIamPermissions => {
-            let request = SetIamPermissionsRequest { enabled: parts.is_true("enabled") };
-            calls.call(request).await?;
-        }
         Operation::CreateUser => {
             let (path, principal_name) = split_path_and_name(&text("user"));
             let request = CreateUserRequest { principal_name, path, permissions_boundary, tags };

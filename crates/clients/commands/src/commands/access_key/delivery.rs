@@ -140,7 +140,6 @@ impl ApplicationEndpoint {
             pem::certificates(&ca)?.iter().map(|der| pem::certificate_to_pem(der)).collect();
 
         let region = session.client.who_am_i(WhoAmIRequest {}).await?.region;
-        ensure!(!region.is_empty(), "--env-out needs nodes of version 0.10.0 or later");
         let address = session.client.nodes()[0].address().to_string();
         Ok(Self { address, region, ca_path: ca_path.to_owned(), ca_pem })
     }

@@ -13,11 +13,7 @@ use super::{
     file::{self, DocumentSource, File},
     list_difference, none_if_not_found,
 };
-use crate::commands::{
-    entity::require_options_applied,
-    identity_provider::{require_extended_names, require_support, required_claims_of},
-    policy::print_advice,
-};
+use crate::commands::{identity_provider::required_claims_of, policy::print_advice};
 
 impl<'a> ApplyPlan<'a> {
     /// Plans the changes of policies, identity providers, groups, users and roles, in that order.
@@ -64,18 +60,12 @@ impl<'a> ApplyPlan<'a> {
             self.check_team(name, current.as_ref().map(|group| &group.arn)).await?;
             let tags = self.owner_tags_for_creation(current.as_ref().map(|group| &group.tags))?;
             if current.is_none() {
-                let has_owner_tag = !tags.is_empty();
                 let request = CreateGroupRequest {
                     group_name: name.clone(),
                     tags,
                     path: self.path_for_new(),
                 };
-                self.add_change("create", async move {
-                    require_options_applied(
-                        has_owner_tag,
-                        client.create_group(request).await?.created.as_ref(),
-                    )
-                });
+                self.add_change("create", client.create_group(request));
             }
             let current = current.unwrap_or_default();
             self.note_inline_policies(group.policies.as_ref(), &current.inline_policy_names);
@@ -157,7 +147,6 @@ impl<'a> ApplyPlan<'a> {
             audiences: provider.audiences.iter().cloned().collect(),
             keys: text(&provider.keys),
             ca: text(&provider.ca),
-            extended_names: provider.extended_names,
             required_claims: provider.required_claims(),
             ..<_>::default()
         };
@@ -167,9 +156,6 @@ impl<'a> ApplyPlan<'a> {
                 "keys": serde_json::from_str::<serde_json::Value>(&settings.keys).ok(),
                 "ca": settings.ca.split_whitespace().collect::<String>(),
             });
-            if provider.extended_names.is_some() {
-                shown["extended_names"] = settings.extended_names().into();
-            }
             if provider.required_claims.is_some() {
                 shown["required_claims"] = required_claims_of(settings).into();
             }
@@ -184,7 +170,6 @@ impl<'a> ApplyPlan<'a> {
 
         let client = self.client;
         self.add_change(if current.is_some() { "change" } else { "create" }, async move {
-            require_support(client, wanted.required_claims.as_ref()).await?;
             if !tags.is_empty() {
                 // Create the provider without audiences, so that it accepts no token before its
                 // keys are set.
@@ -195,13 +180,10 @@ impl<'a> ApplyPlan<'a> {
                 };
                 client.create_identity_provider(request).await?;
             }
-            let request = PutIdentityProviderRequest { provider: Some(wanted.clone()) };
+            let request = PutIdentityProviderRequest { provider: Some(wanted) };
             let problem = client.put_identity_provider(request).await?.problem;
             if !problem.is_empty() {
                 eprintln!("note: the node can't get the provider's keys: {problem}");
-            }
-            if wanted.extended_names() {
-                require_extended_names(client, &wanted.url).await?;
             }
             anyhow::Ok(())
         });

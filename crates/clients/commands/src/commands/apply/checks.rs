@@ -155,18 +155,10 @@ impl ApplyPlan<'_> {
         present: &str,
         wanted: &str,
     ) -> anyhow::Result<()> {
-        let is_without_iam =
-            kind == PolicyKind::Managed && !self.permission_settings.iam_permissions;
-        let parse = |text: &str| {
-            PolicyDocument::parse(kind, text.as_bytes())
-                .map(|document| if is_without_iam { document.without_iam() } else { document })
-        };
+        let parse = |text: &str| PolicyDocument::parse(kind, text.as_bytes());
         let document = parse(wanted)?;
         let present = parse(present).ok();
-        let is_lenient = kind == PolicyKind::Key && !self.permission_settings.enabled;
-        if let Some(advice) = strongroom_policy::find_refusal_reason(&document, present.as_ref())
-            .filter(|_| !is_lenient)
-        {
+        if let Some(advice) = strongroom_policy::find_refusal_reason(&document, present.as_ref()) {
             bail!("{advice}");
         }
         let ours = self.iam_arn("");
@@ -213,11 +205,7 @@ impl ApplyPlan<'_> {
         self.require_team_may_give(arn)?;
         let holder_team =
             if holder_arn.is_empty() { self.team_of_new() } else { Team::from_arn(holder_arn) };
-        // Older nodes don't report the team of a session.
-        let is_known =
-            holder_team.is_some() || !holder_arn.is_empty() || self.caller.session_name.is_empty();
-        if is_known
-            && let Some(team) = Team::from_arn(arn)
+        if let Some(team) = Team::from_arn(arn)
             && holder_team.as_ref() != Some(&team)
             && let Ok(Some(_)) =
                 look_up(self.client, strongroom_admin_workflows::teams::policy_request(&team)).await

@@ -2,7 +2,7 @@
 //! before the key has its alias.
 
 use strongroom_admin_workflows::Rpc;
-use strongroom_client::{Client, Code, Error, proto::*};
+use strongroom_client::{Client, Error, proto::*};
 use strongroom_operations::{Operation, Reason};
 
 use super::file::client_token_prefix;
@@ -71,11 +71,7 @@ async fn was_aliased_or_used(client: &Client, key: &KeyMetadata) -> Result<bool,
     }
 }
 
-/// Makes a look-up. The response is empty if the caller lacks permission, or the node does not
-/// implement the request.
+/// Makes a look-up. The response is empty if the caller lacks permission.
 async fn read_if_possible<R: Rpc>(client: &Client, request: R) -> Result<R::Response, Error> {
-    match look_up(client, request).await {
-        Err(error) if error.code() == Code::Unimplemented => Ok(<_>::default()),
-        response => response.map(Option::unwrap_or_default),
-    }
+    look_up(client, request).await.map(Option::unwrap_or_default)
 }

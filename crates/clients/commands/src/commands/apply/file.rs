@@ -220,9 +220,6 @@ pub(super) struct Provider {
     /// The CA certificates, as PEM, with which nodes verify the identity provider's TLS
     /// certificate.
     pub(super) ca: Option<DocumentSource>,
-    /// Whether trust policies can refer to the provider with the trailing slash of its URL, and to
-    /// nested claims with dots.
-    pub(super) extended_names: Option<bool>,
     /// The complete list of the claims without which a token is refused.
     pub(super) required_claims: OptionalNameSet,
 }
@@ -238,11 +235,6 @@ impl Provider {
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Cluster {
-    /// Whether `strongroom apply` turns the cluster's strict permissions on or off.
-    pub(super) strict_permissions: Option<bool>,
-    /// Whether `strongroom apply` turns IAM permissions on or off, without which `iam:` actions
-    /// have no effect.
-    pub(super) iam_permissions: Option<bool>,
     /// Whether `strongroom apply` turns the approval rule on or off, by which changes need a second
     /// person.
     pub(super) second_person: Option<bool>,

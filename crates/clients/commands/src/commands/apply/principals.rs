@@ -14,11 +14,7 @@ use super::{
     file::{self, File},
     list_difference, none_if_not_found, require_exists, tag_difference, tags_text,
 };
-use crate::{
-    commands::{entity::require_options_applied, policy::print_advice},
-    names,
-    times::span_seconds,
-};
+use crate::{commands::policy::print_advice, names, times::span_seconds};
 
 /// Converts the name of a fixed role in an apply file, such as `auditor`, to its protobuf number.
 fn parse_fixed_role(name: &str) -> anyhow::Result<i32> {
@@ -125,19 +121,13 @@ impl ApplyPlan<'_> {
         let planned = self.changes.len();
         let tags = self.owner_tags_for_principal(current.as_ref())?;
         let current = current.unwrap_or_else(|| {
-            let has_owner_tag = !tags.is_empty();
             let request = CreateUserRequest {
                 principal_name: name.to_owned(),
                 tags,
                 path: self.path_for_new(),
                 permissions_boundary: self.boundary_for_new(),
             };
-            self.add_change("create", async move {
-                require_options_applied(
-                    has_owner_tag,
-                    client.create_user(request).await?.created.as_ref(),
-                )
-            });
+            self.add_change("create", client.create_user(request));
             self.register_new_principal(name)
         });
         self.plan_principal_settings(
@@ -297,7 +287,6 @@ impl ApplyPlan<'_> {
                 self.attach_diff(&current.trust_policy, trust);
             }
         } else {
-            let has_owner_tag = !tags.is_empty();
             let request = CreateRoleRequest {
                 tags,
                 role_name: name.to_owned(),
@@ -310,7 +299,7 @@ impl ApplyPlan<'_> {
             self.add_change("create", async move {
                 let response = client.create_role(request).await?;
                 print_advice(&response.advice);
-                require_options_applied(has_owner_tag, response.created.as_ref())
+                anyhow::Ok(())
             });
             self.attach_diff("", trust);
         }

@@ -45,30 +45,6 @@ impl ApplyPlan<'_> {
         self.plan_audit_settings(cluster, environment).await?;
         self.plan_accepted_risks(cluster).await?;
         "cluster".clone_into(&mut self.subject);
-        if cluster.strict_permissions.is_some() {
-            let current =
-                client.get_strict_permissions(GetStrictPermissionsRequest {}).await?.enabled;
-            if let Some(&enabled) = changed_value(cluster.strict_permissions.as_ref(), &current) {
-                self.add_change(
-                    format!("strict_permissions → {enabled}"),
-                    client.set_strict_permissions(SetStrictPermissionsRequest { enabled }),
-                );
-            }
-        }
-        if let Some(enabled) = cluster.iam_permissions
-            && enabled
-                != client
-                    .get_strict_permissions(GetStrictPermissionsRequest {})
-                    .await?
-                    .iam_permissions
-        {
-            self.add_change(
-                format!("iam_permissions → {enabled}"),
-                client.set_iam_permissions(strongroom_client::proto::SetIamPermissionsRequest {
-                    enabled,
-                }),
-            );
-        }
         // The approval rule comes last, so that the other changes of this file don't need approval
         // under it.
         if cluster.second_person.is_some() {

@@ -74,10 +74,9 @@ impl ApplyPlan<'_> {
         self.team.as_ref().map(Team::policy_name).unwrap_or_default()
     }
 
-    /// Returns the team that new users, roles, groups and policies will belong to. Older nodes
-    /// don't report the caller's team, so the caller's ARN is the fallback.
+    /// Returns the team that new users, roles, groups and policies will belong to.
     pub(super) fn team_of_new(&self) -> Option<Team> {
-        self.team.clone().or(Team::new(&self.caller.team)).or(Team::from_arn(&self.caller.arn))
+        self.team.clone().or(Team::new(&self.caller.team))
     }
 
     /// Returns the tags that the file declares for a key, plus the tag of the file's team.
@@ -129,21 +128,15 @@ impl ApplyPlan<'_> {
         }
     }
 
-    /// Handles a resource that has a team's name prefix but is not in that team. Refuses a new one
-    /// if the team reserves its prefix, and warns otherwise.
+    /// Handles a resource that has a team's name prefix but is not in that team. Refuses a new
+    /// one, and warns of an existing one.
     async fn check_outsider(&self, name: &str, is_new: bool) -> anyhow::Result<()> {
         let Some(team) = Team::from_prefixed_name(name) else { return Ok(()) };
-        let Some(policy) = self
-            .list_team_policies()
-            .await
-            .iter()
-            .find(|policy| policy.policy_name == team.policy_name())
-        else {
-            return Ok(());
-        };
-        let is_reserved = teams::reserves_prefix(policy);
-        ensure!(!is_reserved || !is_new, team.prefix_refusal(name));
-        eprintln!("warning: {}", printable(&teams::outsider_warning(name, &team, is_reserved)));
+        let policies = self.list_team_policies().await;
+        if policies.iter().any(|policy| policy.policy_name == team.policy_name()) {
+            ensure!(!is_new, team.prefix_refusal(name));
+            eprintln!("warning: {}", printable(&teams::outsider_warning(name, &team)));
+        }
         Ok(())
     }
 

@@ -46,7 +46,6 @@ pub(super) async fn run(
         let mut page =
             with_spinner(output, "reading events", event_pages::fetch_page(session, request))
                 .await?;
-        super::require_filtered(&filter, &page.events)?;
         if let Some(event) = page.events.pop() {
             break denials::with_first_refused_item(event);
         }

@@ -39,7 +39,7 @@ pub(crate) struct ExposureArgs {
     #[arg(long, value_name = "ID", group = "suspected")]
     access_key: Vec<String>,
     /// Report on the token with this id, as `token list` shows it
-    #[arg(long, alias = "token", value_name = "ID", group = "suspected")]
+    #[arg(long, value_name = "ID", group = "suspected")]
     token_id: Vec<String>,
     /// Report on the certificate with this id, or in this file
     #[arg(long, value_name = "ID", group = "suspected")]

@@ -101,10 +101,6 @@ struct SettingsArgs {
     /// Format of the records [default: cloudtrail for a directory or a bucket, otherwise json]
     #[arg(long, value_parser = ["json", "cloudtrail", "ocsf"])]
     format: Option<String>,
-    /// For cloudtrail and ocsf: name events as AWS does (AttachUserPolicy), or as version 0.9.0 did (AttachPolicy)
-    /// [default: aws, unless the cluster was upgraded straight from 0.9.0 or earlier]
-    #[arg(long, value_name = "NAMES", value_parser = ["aws", "strongroom"])]
-    event_names: Option<String>,
     /// File with one HTTP header to send with each request, like `Authorization: Splunk TOKEN`
     #[arg(long, value_name = "FILE")]
     header_file: Option<PathBuf>,
@@ -134,15 +130,6 @@ pub(super) async fn run(
     session: &CommandSession,
     environment: &Environment,
 ) -> anyhow::Result<()> {
-    let requested_names = match &command {
-        AuditFeedCommand::Create(args) => {
-            Some((args.name.clone(), args.settings.event_names.clone()))
-        }
-        AuditFeedCommand::Update(args) => {
-            Some((args.name.clone(), args.settings.event_names.clone()))
-        }
-        _ => None,
-    };
     match command {
         AuditFeedCommand::List => {}
         AuditFeedCommand::Delete { name } => {
@@ -192,30 +179,7 @@ pub(super) async fn run(
     }
     let asked = session.client.list_audit_feeds(ListAuditFeedsRequest {});
     let feeds = with_spinner(session.output, "asking for the feeds", asked).await?.feeds;
-    if let Some((name, names)) = requested_names
-        && let Some(feed) = feeds.iter().find(|feed| feed.name == name)
-    {
-        check_event_names(feed, names.as_deref())?;
-    }
     print_audit_feeds(session.output, feeds)
-}
-
-/// Fails if an old node ignored the audit feed's `--event-names`, and prints a note if the feed
-/// still has the old names.
-fn check_event_names(feed: &AuditFeed, requested: Option<&str>) -> anyhow::Result<()> {
-    let name = &feed.name;
-    match requested {
-        Some(requested) => anyhow::ensure!(
-            feed.event_names == requested,
-            "the feed {name} is set, but without --event-names: a node is older than version 0.11.0"
-        ),
-        None if feed.event_names == "strongroom" => eprintln!(
-            "note: this feed has the event names of version 0.9.0. For rules that were written for AWS, run \
-             `strongroom audit feed update {name} --event-names aws`"
-        ),
-        None => {}
-    }
-    Ok(())
 }
 
 /// The hint that is printed after an audit feed was created or changed.
@@ -312,7 +276,6 @@ fn build_feed_request(
         name,
         destination,
         format: args.format.unwrap_or_default(),
-        event_names: args.event_names.unwrap_or_default(),
         every_seconds: args.every.unwrap_or(0),
         from_start: false,
         replace: false,
@@ -327,7 +290,6 @@ fn print_audit_feeds(output: Output, feeds: Vec<AuditFeed>) -> anyhow::Result<()
             json!({ "name": it.name, "destination": it.destination, "format": it.format, "endpoint": it.endpoint,
                 "every_seconds": it.every_seconds, "next_sequence": it.next_sequence, "waiting": it.waiting,
                 "lost": it.lost, "problem": it.problem, "rests": it.rests, "key_id": it.key_id,
-                "event_names": it.event_names,
                 "client_certificate_expires_ms": it.client_certificate_expires_ms })
         };
         return output.json(&json!({ "feeds": feeds.iter().map(shown).collect::<Vec<_>>() }));

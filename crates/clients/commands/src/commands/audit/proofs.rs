@@ -214,7 +214,6 @@ async fn find_sequence_by_request_id(
             event_pages::fetch_page(session, request.clone()),
         )
         .await?;
-        super::require_filtered(&filter, &page.events)?;
         super::warn_of_gaps(&page);
         if let Some(event) = page.events.first() {
             return Ok(event.sequence);

@@ -10,7 +10,7 @@ use strongroom_client::{
     proto::{Event, ListEventsRequest},
 };
 
-use super::{EventFilterArgs, TimeRangeArgs, principal_text, require_filtered};
+use super::{EventFilterArgs, TimeRangeArgs, principal_text};
 use crate::{
     connect::CommandSession,
     event_pages,
@@ -97,7 +97,6 @@ pub(super) async fn print_audit_stats(
         let page =
             with_spinner(output, "reading events", event_pages::fetch_page(session, request))
                 .await?;
-        require_filtered(&filter, &page.events)?;
         super::warn_of_gaps(&page);
         for event in &page.events {
             count_event(&mut counts, args.by, event);

@@ -34,9 +34,6 @@ pub(super) struct RestorePointArgs {
     /// audit event with this sequence number
     #[arg(long, value_name = "TIME|EVENT", value_parser = parse_until)]
     pub(super) until: Option<RestoreLimit>,
-    /// Older name of --branch; takes the id of a history
-    #[arg(long, value_name = "ID", value_parser = parse_branch_id, hide = true)]
-    pub(super) history: Option<String>,
     /// Timeline (branch) to restore, if the backup location has several; `strongroom backup list`
     /// shows them
     #[arg(long, value_name = "ID", value_parser = parse_branch_id)]
@@ -47,11 +44,12 @@ pub(super) struct RestorePointArgs {
 }
 
 impl RestorePointArgs {
-    /// Returns the ids of the selected history and timeline. `--branch` takes either.
+    /// Returns the id of the selected history, or that of the selected timeline. `--branch` takes
+    /// either.
     pub(super) fn history_and_branch(&self) -> (Option<&str>, Option<&str>) {
-        match (self.history.as_deref(), self.branch.as_deref()) {
-            (None, Some(id)) if id.parse::<HistoryId>().is_ok() => (Some(id), None),
-            both => both,
+        match self.branch.as_deref() {
+            Some(id) if id.parse::<HistoryId>().is_ok() => (Some(id), None),
+            branch => (None, branch),
         }
     }
 }
@@ -340,10 +338,7 @@ impl<'a, R: Replayer> ReplayPass<'a, R> {
         let end = self.send_log(&opening, backup.header.index, ReplayAction::LaterFile).await?;
         let losses =
             self.request_preview(ReplayStep { other_branch: true, ..<_>::default() }).await?;
-        let mut problems = self.problems_at(&end);
-        if losses.audit_root.is_empty() {
-            problems.push("the node's program can't compare branches: upgrade it".to_owned());
-        }
+        let problems = self.problems_at(&end);
         Ok(self.build_comparison(losses, problems))
     }
 

@@ -245,11 +245,8 @@ async fn restore_from_file(
     session: &CommandSession,
 ) -> anyhow::Result<RestoredCluster> {
     ensure!(
-        args.point.until.is_none()
-            && args.point.history.is_none()
-            && args.point.branch.is_none()
-            && !args.allow_incomplete,
-        "a file is restored alone: for --until, --history, --branch or --allow-incomplete, name its directory or prefix"
+        args.point.until.is_none() && args.point.branch.is_none() && !args.allow_incomplete,
+        "a file is restored alone: for --until, --branch or --allow-incomplete, name its directory or prefix"
     );
     let summary = match &source {
         BackupSource::File(path) => Some(verify_file(path, session.output)?),

@@ -24,8 +24,6 @@ impl VerifiedTimelines {
         let mut timelines = Self::discover(feeder, &catalog.select_cluster(history, branch)?).await;
         if let Some(id) = branch {
             let named = timelines.find_by_id(id)?.clone();
-            let is_of_history = history.is_none_or(|history| named.history == history);
-            ensure!(is_of_history, "the history has no such branch: see `strongroom backup list`");
             return Ok((timelines, named));
         }
         let is_selected =
@@ -98,7 +96,8 @@ impl VerifiedTimelines {
             self.ends().filter(|it| it.id != branch.id && !self.unreplayable.contains(&it.id));
         for other in others {
             let comparison = match feeder.compare(other).await {
-                // An earlier release refuses to compare two histories, and then forgets the replay.
+                // Another history can be of a cluster that was initialised again with the same id.
+                // The node refuses to compare with that, and then forgets the replay.
                 Err(error) if other.history != branch.history => {
                     feeder.restore(branch, until, &[]).await?;
                     TimelineComparison::failed(&other.id, format!("{error:#}"))

@@ -164,31 +164,16 @@ pub(crate) fn parse_keep_log_hours(text: &str) -> Result<u32, String> {
     }
 }
 
-/// Sets the backup schedule. Fails if it uses continuous backup options and the node is too old,
-/// because the node would silently ignore them.
+/// Sets the backup schedule.
 pub(crate) async fn set_backup_schedule(
     client: &Client,
     schedule: BackupSchedule,
 ) -> anyhow::Result<SetBackupScheduleResponse> {
-    const VERSION_WITH_CONTINUOUS_BACKUP: u32 = 15;
-    let has_options = schedule.continuous == Some(true)
-        || schedule.hold_new_material == Some(true)
-        || schedule.keep_log_hours > Some(0);
     let request = SetBackupScheduleRequest { schedule: Some(schedule), ..<_>::default() };
-    let set = on_first_available_node(client, |node| {
-        let request = request.clone();
-        async move {
-            if has_options
-                && node.seal_status().await?.cluster_version_max < VERSION_WITH_CONTINUOUS_BACKUP
-            {
-                return Ok(None);
-            }
-            node.set_backup_schedule(request).await.map(Some)
-        }
-    });
-    let set = set
-        .await?
-        .context("a node runs a program without continuous backup: upgrade all nodes first")?;
+    let set = on_first_available_node(client, async |node| {
+        node.set_backup_schedule(request.clone()).await
+    })
+    .await?;
     warn_of_unusable_location(&set.problem);
     Ok(set)
 }
@@ -354,7 +339,7 @@ async fn update_backup_schedule(
         "give a setting to change: see `strongroom backup schedule update --help`"
     );
     let request = SetBackupScheduleRequest { update: Some(update), ..<_>::default() };
-    let response = send_if_supported(session, request).await?;
+    let response = send_schedule_request(session, request).await?;
     warn_of_unusable_location(&response.problem);
     for ChangedSetting { name, before, after } in &response.changed {
         session.output.print_text(printable(&format!("{name}: {before} → {after}")))?;
@@ -365,7 +350,7 @@ async fn update_backup_schedule(
 /// Runs `backup acknowledge-fork`, which clears the alert about a fork of the backups. The other
 /// timeline is not deleted.
 pub(super) async fn acknowledge_fork(session: &CommandSession) -> anyhow::Result<()> {
-    send_if_supported(
+    send_schedule_request(
         session,
         SetBackupScheduleRequest { acknowledge_fork: true, ..<_>::default() },
     )
@@ -377,7 +362,7 @@ pub(super) async fn acknowledge_fork(session: &CommandSession) -> anyhow::Result
 
 /// Runs `backup acknowledge-loss`, which clears the warning that restore points have disappeared.
 pub(super) async fn acknowledge_loss(session: &CommandSession) -> anyhow::Result<()> {
-    send_if_supported(
+    send_schedule_request(
         session,
         SetBackupScheduleRequest { acknowledge_loss: true, ..<_>::default() },
     )
@@ -385,22 +370,15 @@ pub(super) async fn acknowledge_loss(session: &CommandSession) -> anyhow::Result
     session.output.print_text("The warning has ended.")
 }
 
-/// Sends a schedule request only if the node is recent enough, because an older node would treat it
-/// as an empty request.
-async fn send_if_supported(
+/// Sends a request about the schedule to the first node that is available.
+async fn send_schedule_request(
     session: &CommandSession,
     request: SetBackupScheduleRequest,
 ) -> anyhow::Result<SetBackupScheduleResponse> {
-    let needed_version = if request.acknowledge_loss { 24 } else { 20 };
     let sent = on_first_available_node(&session.client, async |node| {
-        if node.seal_status().await?.cluster_version_max < needed_version {
-            return Ok(None);
-        }
-        node.set_backup_schedule(request.clone()).await.map(Some)
+        node.set_backup_schedule(request.clone()).await
     });
-    with_spinner(session.output, "asking the cluster", sent)
-        .await?
-        .context("the node's program is too old for this: upgrade it")
+    Ok(with_spinner(session.output, "asking the cluster", sent).await?)
 }
 
 /// Prints the state of a schedule that was just set. If `waits_for_backup` is set, first waits for

@@ -96,9 +96,7 @@ impl Replayer for RestoreUpload {
         data: &[u8],
     ) -> anyhow::Result<ReplayProgress> {
         let response = self.send(data.to_vec(), Some(step)).await?;
-        response
-            .replay
-            .context("the node's program can restore only one file: upgrade it, or name a backup")
+        response.replay.context("the node did not report the progress of the replay")
     }
 }
 

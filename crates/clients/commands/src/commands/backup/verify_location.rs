@@ -175,9 +175,8 @@ impl BackupLocationVerifier<'_> {
                 timelines.iter().flat_map(|it| &it.backups).max_by_key(|it| it.created_ms());
             if let Some(newest) = newest.filter(|_| histories.len() > 1) {
                 let (name, cluster) = (&newest.entry.name, &newest.header.cluster);
-                self.notes.push(format!(
-                    "{name} is of cluster {cluster}: a restore needs --history {id}"
-                ));
+                self.notes
+                    .push(format!("{name} is of cluster {cluster}: a restore needs --branch {id}"));
             }
             let leaves: Vec<_> =
                 timelines.iter().filter(|it| it.is_leaf()).map(|it| &*it.id).collect();

@@ -67,9 +67,7 @@ pub(super) async fn show_ca_status(session: &CommandSession) -> anyhow::Result<u
         )
     }))?;
     if holders.iter().any(|it| it.issuer_id.is_empty()) {
-        eprintln!(
-            "A dash is no reason to renew: that CA shows at the next use, once nodes and fronts run 0.11.0 or later."
-        );
+        eprintln!("A dash is no reason to renew: that CA shows at the next use.");
     }
     eprintln!(
         "The cluster can't see certificates that were never used, nor which CAs its callers trust."

@@ -48,8 +48,7 @@ impl ChartJob {
                     && state.threshold == release.threshold,
                 "holders or threshold are not those of the cluster: change them with `strongroom rekey`, then in the values"
             );
-            // Nodes before version 0.10.0 don't report fingerprints.
-            for holder in state.holders.iter().filter(|holder| !holder.fingerprint.is_empty()) {
+            for holder in &state.holders {
                 ensure!(
                     wanted.iter().any(|it| it.name == holder.name
                         && it.recipient.fingerprint() == holder.fingerprint),

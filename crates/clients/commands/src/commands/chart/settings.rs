@@ -113,8 +113,7 @@ impl ChartJob {
             if self.has_lost_all_volumes().await? {
                 return Ok(Some(()));
             }
-            // Check again, because before the upgrade the nodes may have been too old to report
-            // their share holders.
+            // Check again, because before the upgrade the nodes may have been sealed or stopped.
             self.require_same_holders().await?;
             let mut settings = self.without_paused_settings(settings.clone(), &client).await?;
             let subjects = accounts.roles.iter().map(|(name, role)| {

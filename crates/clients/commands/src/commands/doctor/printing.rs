@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use strongroom_client::proto::{Finding, Risk, RiskState};
-use strongroom_operations::legacy;
 
 use super::DoctorReport;
 use crate::{
@@ -137,9 +136,7 @@ pub(super) fn risk_lines(ids: &str, risk: &Risk) -> Vec<String> {
 /// Returns a line that lists the checks which every node passed, if there are any.
 fn passed_checks_line(report: &DoctorReport) -> Option<String> {
     let findings = report.findings.iter().map(|(_, finding)| finding);
-    let measured = findings
-        .clone()
-        .filter(|it| it.check != "nodes" && !it.unmeasured && !legacy::is_unmeasured(&it.message));
+    let measured = findings.clone().filter(|it| it.check != "nodes" && !it.unmeasured);
     let mut names: BTreeSet<_> = measured.map(|finding| finding.check.clone()).collect();
     for risk in &report.risks {
         // A finding and a risk can be about the same thing, which is listed only once.

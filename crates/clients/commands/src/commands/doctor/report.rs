@@ -3,7 +3,7 @@
 use futures::future::join_all;
 use serde_json::{Value, json};
 use strongroom_client::{
-    Error, Node,
+    Node,
     proto::{DiagnoseRequest, DiagnoseResponse, Finding, ListRisksRequest, Risk, RiskState},
 };
 
@@ -28,7 +28,7 @@ impl DoctorReport {
             .client
             .nodes()
             .iter()
-            .map(async |node| (node, fetch_node_diagnosis(node).await));
+            .map(async |node| (node, node.diagnose(DiagnoseRequest {}).await));
         let responses = with_spinner(session.output, "asking the nodes", join_all(calls)).await;
         let nodes_finding = |message: String, advice: &str| Finding {
             unmeasured: false,
@@ -150,19 +150,6 @@ fn correct_advice_of_empty_nodes(nodes: &[&DiagnoseResponse], findings: &mut [(S
     }
 }
 
-/// Requests one node's health findings for `strongroom doctor`, and fills in the fields that older
-/// nodes omit.
-async fn fetch_node_diagnosis(node: &Node) -> Result<DiagnoseResponse, Error> {
-    let mut response = node.diagnose(DiagnoseRequest {}).await?;
-    // Before version 0.11.0, only the status response has these fields.
-    if response.node_id == 0 {
-        let status = node.status().await?;
-        response.node_id = status.seal.unwrap_or_default().node_id;
-        response.uses_refused = status.uses_refused;
-    }
-    Ok(response)
-}
-
 /// Fetches the risks of the production checklist. The result is never empty, so that a cluster that
 /// was not checked does not pass.
 async fn fetch_risks(session: &CommandSession, nodes: &[(&Node, &DiagnoseResponse)]) -> Vec<Risk> {
@@ -172,7 +159,7 @@ async fn fetch_risks(session: &CommandSession, nodes: &[(&Node, &DiagnoseRespons
         return vec![Risk {
             id: "checklist".to_owned(),
             state: RiskState::NotChecked.into(),
-            message: "no node of version 0.11.0 or later has answered".to_owned(),
+            message: "no node has reported the checklist".to_owned(),
             ..Risk::default()
         }];
     };

@@ -96,7 +96,7 @@ pub(crate) struct ImportArgs {
     #[arg(long, value_name = "TIME", value_parser = parse_future_time, conflicts_with = "expires_in")]
     valid_to: Option<u64>,
     /// How long until the material expires, for example 90d; at most 365d
-    #[arg(long = "duration", alias = "expires-in", value_name = "SPAN", value_parser = span_seconds)]
+    #[arg(long = "duration", value_name = "SPAN", value_parser = span_seconds)]
     expires_in: Option<u64>,
     /// Import new material for the next rotation of the key
     #[arg(long)]

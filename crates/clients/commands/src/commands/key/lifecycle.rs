@@ -36,13 +36,9 @@ Example:
         /// Key id, alias, or ARN
         key_id: String,
         /// Waiting period before the deletion, 7d to 30d [default: 30d]
-        #[arg(long, value_name = "SPAN", conflicts_with = "days",
+        #[arg(long, value_name = "SPAN",
             value_parser = durations::whole_days_parser(limits::DELETION_DAYS_MIN..=limits::DELETION_DAYS_MAX))]
         duration: Option<u32>,
-        #[arg(long, hide = true, value_name = "N", default_value_t = limits::DELETION_DAYS_MAX,
-            value_parser = clap::value_parser!(u32)
-                .range(i64::from(limits::DELETION_DAYS_MIN)..=i64::from(limits::DELETION_DAYS_MAX)))]
-        days: u32,
     },
     /// Cancel a scheduled deletion; the key is left disabled
     CancelDeletion {
@@ -64,13 +60,9 @@ Example:
         /// Key id, alias, or ARN
         key_id: String,
         /// Rotation period, 90d to 2560d [default: 365d]
-        #[arg(long, value_name = "SPAN", conflicts_with = "days",
+        #[arg(long, value_name = "SPAN",
             value_parser = durations::whole_days_parser(limits::ROTATION_DAYS_MIN..=limits::ROTATION_DAYS_MAX))]
         duration: Option<u32>,
-        #[arg(long, hide = true, value_name = "N", default_value_t = limits::ROTATION_DAYS_DEFAULT,
-            value_parser = clap::value_parser!(u32)
-                .range(i64::from(limits::ROTATION_DAYS_MIN)..=i64::from(limits::ROTATION_DAYS_MAX)))]
-        days: u32,
     },
     /// Disable automatic rotation of a key; existing versions are kept
     DisableRotation {
@@ -120,8 +112,8 @@ pub(crate) async fn run(
 ) -> anyhow::Result<()> {
     let CommandSession { client, output, .. } = session;
     match command {
-        KeyLifecycleCommand::ScheduleDeletion { key_id, duration, days } => {
-            let days = duration.unwrap_or(days);
+        KeyLifecycleCommand::ScheduleDeletion { key_id, duration } => {
+            let days = duration.unwrap_or(limits::DELETION_DAYS_MAX);
             let request = ScheduleKeyDeletionRequest { key_id, pending_window_in_days: days };
             let call = client.schedule_key_deletion(request);
             print_scheduled_key_deletion(
@@ -165,8 +157,8 @@ pub(crate) async fn run(
             };
             print_key_rotation_result(*output, &response.key_id, text)
         }
-        KeyLifecycleCommand::EnableRotation { key_id, duration, days } => {
-            let days = duration.unwrap_or(days);
+        KeyLifecycleCommand::EnableRotation { key_id, duration } => {
+            let days = duration.unwrap_or(limits::ROTATION_DAYS_DEFAULT);
             let rotation_period_in_days = days;
             let request =
                 EnableKeyRotationRequest { key_id: key_id.clone(), rotation_period_in_days };

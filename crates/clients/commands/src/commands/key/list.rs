@@ -131,7 +131,7 @@ fn build_key_filter(conditions: Vec<KeyFilterCondition>) -> anyhow::Result<KeyFi
 pub(super) async fn run(args: ListArgs, session: &CommandSession) -> anyhow::Result<()> {
     let CommandSession { client, output, .. } = session;
     let filter = KeyFilter { text: args.words.join(" "), ..build_key_filter(args.filter)? };
-    let (by_text, long) = (!filter.text.is_empty(), args.long || !args.words.is_empty());
+    let long = args.long || !args.words.is_empty();
     let (mut keys, mut marker) = (Vec::new(), args.marker);
     let mut left = args.limit;
     loop {
@@ -139,10 +139,6 @@ pub(super) async fn run(args: ListArgs, session: &CommandSession) -> anyhow::Res
         let request =
             ListKeysRequest { limit: left, marker, filter, details: long || !output.is_json() };
         let page = with_spinner(*output, "listing keys", client.list_keys(request)).await?;
-        anyhow::ensure!(
-            page.searched_text == by_text,
-            "a node is older than version 0.9.0, and can't search by words"
-        );
         // In a long search, a page may contain fewer keys than requested.
         left -= u32::try_from(page.keys.len()).unwrap_or(left).min(left);
         keys.extend(page.keys);

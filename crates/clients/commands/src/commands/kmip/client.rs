@@ -11,8 +11,8 @@ use serde_json::json;
 use strongroom_admin_workflows::names::find_principal_unless_deleted;
 use strongroom_base::CertificateId;
 use strongroom_client::proto::{
-    AttachPolicyRequest, CreateUserRequest, ListAccessKeysRequest, ListCertificatesRequest,
-    ListKmipObjectsRequest, SetCertificateLoginRequest, User, attach_policy_request::Holder,
+    AttachPolicyRequest, CreateUserRequest, ListAccessKeysRequest, ListKmipObjectsRequest,
+    SetCertificateLoginRequest, User, attach_policy_request::Holder,
 };
 use strongroom_net::{CertificateRole, DevelopmentCa, IssuedFiles, PeerIdentity};
 
@@ -240,11 +240,6 @@ async fn allow_certificate_login(
         SetCertificateLoginRequest { principal: name.clone(), allowed: true, ..<_>::default() };
     let is_limited = was_locked_out(found, session).await?;
     if is_limited {
-        // An older node would ignore the certificate id. It does not implement this request either,
-        // so it fails here.
-        client.list_certificates(ListCertificatesRequest {}).await.with_context(|| {
-            format!("{name} was locked out, and its old certificates would work again")
-        })?;
         login.certificate_id = id.to_string();
     }
     // Send both requests even if the first needs approval, so that one round of approvals is

@@ -30,11 +30,6 @@ pub(super) async fn assume_role_with_id_token(
     let found = review::assumable_roles(session, &token, &session_name).await?;
     let offered = Vec::from_iter(found.roles.iter().map(|role| role_name(&role.arn))).join(", ");
     if args.explain {
-        if !found.extended_names && !claims.nested.is_empty() {
-            eprintln!(
-                "Nested claims have no effect until the provider is put with `--extended-names on`."
-            );
-        }
         eprintln!("roles that trust you: {}", if offered.is_empty() { "none" } else { &offered });
         eprintln!("request id: {}", found.request_id);
     }

@@ -2,7 +2,6 @@
 //! cluster.
 
 mod cluster;
-pub(super) mod strict_impact;
 
 use std::path::{Path, PathBuf};
 
@@ -24,9 +23,7 @@ use crate::{
 #[derive(Args)]
 #[command(after_help = "\
 You can check a file without a cluster. If a cluster is configured, the file is also compared
-with its keys, users and roles. If the cluster lacks strict permissions, for example because it
-runs an older version, the command also reports the policies and tokens that version 0.9.0
-evaluates differently, and the callers that strict permissions would refuse.")]
+with its keys, users and roles.")]
 pub(crate) struct LintArgs {
     /// File with the JSON document; - is standard input. Omit it to check all of the cluster's
     /// policies
@@ -59,8 +56,7 @@ enum PolicyKindArg {
 struct PolicyLintFindings {
     /// Likely mistakes in policy documents, which make `policy lint --strict` fail.
     advice: Vec<String>,
-    /// Findings that `--strict` ignores. They are separate because older scripts rely on `--strict`
-    /// and `advice` not including them.
+    /// Findings that may be intended, which make only `policy lint --pedantic` fail.
     notes: Vec<String>,
 }
 
@@ -97,9 +93,7 @@ pub(crate) fn lint_file(
             for provider in
                 crate::commands::identity_provider::fetch_identity_providers(&session).await?
             {
-                for name in
-                    document.ineffective_provider_names(&provider.url, provider.extended_names())
-                {
+                for name in document.ineffective_provider_names(&provider.url) {
                     if name.is_gap { &mut advice } else { &mut notes }.push(name.to_string());
                 }
             }

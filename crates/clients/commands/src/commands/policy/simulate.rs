@@ -83,7 +83,6 @@ pub(super) async fn run(args: SimulateArgs, session: &CommandSession) -> anyhow:
         notes: Vec<String>,
     }
     let CommandSession { client, output, .. } = session;
-    let has_drafts = args.draft.is_some() || args.draft_key_policy.is_some();
     let read = |path: Option<std::path::PathBuf>| {
         path.map_or(Ok(String::new()), |path| super::read_document(&path))
     };
@@ -103,10 +102,6 @@ pub(super) async fn run(args: SimulateArgs, session: &CommandSession) -> anyhow:
     };
     let call = client.simulate_principal_policy(request.clone());
     let response = with_spinner(*output, "asking", call).await?;
-    anyhow::ensure!(
-        response.has_ways || !has_drafts,
-        "a node is older than version 0.9.0, and ignores drafts"
-    );
     let notes = effective_access::notes_on_simulation(session, &request, &response.decisions);
     let notes = with_spinner(*output, "asking", notes).await.unwrap_or_else(|error| {
         vec![format!("not checked: lock-outs, credentials and steps: {error:#}")]

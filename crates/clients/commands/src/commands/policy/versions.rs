@@ -1,7 +1,6 @@
 //! `strongroom policy versions` and `strongroom policy restore`: list a policy's versions, and put
 //! an earlier one back in force.
 
-use anyhow::ensure;
 use serde_json::json;
 use strongroom_admin_workflows::review;
 use strongroom_client::proto::{GetPolicyRequest, SetDefaultPolicyVersionRequest};
@@ -22,7 +21,6 @@ pub(super) async fn show_policy_versions(
     let output = session.output;
     let call = session.client.get_policy(GetPolicyRequest { policy_name });
     let policy = with_spinner(output, "asking", call).await?.policy.unwrap_or_default();
-    ensure!(!policy.versions.is_empty(), "this node keeps no versions: upgrade the cluster");
     let versions =
         with_spinner(output, "reading versions", review::history(session, &policy)).await?;
     if output.is_json() {

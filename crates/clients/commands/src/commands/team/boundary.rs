@@ -11,8 +11,7 @@ use strongroom_policy::{Action, PolicyCaller, PolicyDocument, PolicyKind, Team, 
 
 use super::{fetch_team_policy, parse_team_name};
 use crate::{
-    commands::user::OnOffArg, connect::CommandSession, progress::with_spinner,
-    removal::report_removal_with, workflows,
+    connect::CommandSession, progress::with_spinner, removal::report_removal_with, workflows,
 };
 
 #[derive(Args)]
@@ -143,36 +142,9 @@ async fn describe_other_shares(
     Ok(shares.into_iter().map(describe).collect())
 }
 
-/// Adds the actions that new teams get to an existing team's policy, and sets whether its name
-/// prefix is reserved.
-pub(super) async fn update_team(
-    team: &Team,
-    reserve_prefix: Option<OnOffArg>,
-    session: &CommandSession,
-) -> anyhow::Result<String> {
-    // The cluster version that introduced the new team actions and reserved prefixes.
-    /// The cluster version that `strongroom team update` needs.
-    const VERSION_WITH_RESERVED_PREFIXES: u32 = 23;
-    let status = crate::connect::on_first_available_node(&session.client, async |node| {
-        node.rpc(SealStatusRequest::default()).await
-    })
-    .await;
-    ensure!(
-        status.ok().is_none_or(|status| status.cluster_version >= VERSION_WITH_RESERVED_PREFIXES),
-        "upgrade all nodes first"
-    );
-
+/// Adds the actions that new teams get to an existing team's policy.
+pub(super) async fn update_team(team: &Team, session: &CommandSession) -> anyhow::Result<String> {
     let policy = fetch_team_policy(&session.client, team).await?;
-    let is_reserved =
-        reserve_prefix.map_or(teams::reserves_prefix(&policy), |state| state == OnOffArg::On);
-    if is_reserved != teams::reserves_prefix(&policy) {
-        let request = TagPolicyRequest {
-            policy_name: team.policy_name(),
-            tags: Vec::from_iter(is_reserved.then(super::reserved_prefix_tag)),
-            removed_tag_keys: Vec::from_iter((!is_reserved).then(|| Team::RESERVED_TAG.to_owned())),
-        };
-        session.client.tag_policy(request).await?;
-    }
     let updated = TeamBoundary::new(team, &policy.arn, &policy.document).with_latest_actions();
     if let Some(document) =
         updated.with_context(|| format!("can't add actions to {}", policy.policy_name))?
@@ -181,9 +153,7 @@ pub(super) async fn update_team(
     }
 
     super::warn_of_outsiders(team, session).await;
-    let prefix =
-        if is_reserved { "reserved" } else { "not reserved: --reserve-prefix on does that" };
-    Ok(format!("the team {} has the actions of a new team. Its prefix is {prefix}", team.name()))
+    Ok(format!("the team {} has the actions of a new team", team.name()))
 }
 
 /// Refuses to share a key with a team, or to stop sharing it, if the key has that team's own tag.

@@ -32,11 +32,8 @@ pub(crate) async fn outsider_warnings(
         "you may not list all policies, users, roles, groups and keys"
     );
     let policies = policy::fetch_all_policies(session, "").await?;
-    let mut wanted: Vec<_> = policies
-        .iter()
-        .filter_map(|policy| Some((teams::team_of_policy(policy)?, teams::reserves_prefix(policy))))
-        .collect();
-    wanted.retain(|(team, _)| only.is_none_or(|only| only == team));
+    let mut wanted: Vec<_> = policies.iter().filter_map(teams::team_of_policy).collect();
+    wanted.retain(|team| only.is_none_or(|only| only == team));
     if wanted.is_empty() {
         return Ok(Vec::new());
     }
@@ -51,7 +48,7 @@ pub(crate) async fn outsider_warnings(
     arns.extend(group::fetch_all_groups(session, "").await?.into_iter().map(|group| group.arn));
 
     let mut warnings = Vec::new();
-    for (team, is_reserved) in wanted {
+    for team in wanted {
         let has_prefix = |arn: &&String| {
             arn.rsplit('/').next().and_then(Team::from_prefixed_name).as_ref() == Some(&team)
         };
@@ -63,7 +60,7 @@ pub(crate) async fn outsider_warnings(
         let names = outside
             .filter_map(|arn| arn.rsplit(':').next())
             .chain(aliases.iter().map(String::as_str));
-        warnings.extend(names.map(|name| teams::outsider_warning(name, &team, is_reserved)));
+        warnings.extend(names.map(|name| teams::outsider_warning(name, &team)));
     }
     Ok(warnings)
 }

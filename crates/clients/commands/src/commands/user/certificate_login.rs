@@ -6,7 +6,6 @@ use strongroom_admin_workflows::{Calls as _, optional::Optional, remaining_acces
 use strongroom_client::proto::{
     CallerCertificate, ListCertificatesRequest, SetCertificateLoginRequest,
 };
-use strongroom_operations::Reason;
 
 use crate::{
     commands::policy::print_success, connect::CommandSession, progress::await_change,
@@ -32,9 +31,6 @@ pub(super) async fn set_certificate_login(
             !present.certificate_login || present.limits_certificates,
             "{user} accepts every certificate with its name: turn that off first"
         );
-        // An older node would ignore the certificate id. It does not implement this request either,
-        // so it fails here.
-        client.list_certificates(ListCertificatesRequest {}).await?;
     }
     let request = SetCertificateLoginRequest {
         principal: user.to_owned(),
@@ -80,18 +76,7 @@ async fn allowed_certificates(
     user: &str,
     id: Option<&str>,
 ) -> anyhow::Result<Vec<CallerCertificate>> {
-    let mut certificates = match Optional(session).call(ListCertificatesRequest {}).await {
-        // A cluster that is too old for this request has no revoked certificates.
-        Err(error)
-            if matches!(
-                CommandSession::reason(&error),
-                Reason::MemberTooOld | Reason::Unimplemented
-            ) =>
-        {
-            Vec::new()
-        }
-        response => response?.certificates,
-    };
+    let mut certificates = Optional(session).call(ListCertificatesRequest {}).await?.certificates;
     if let Some(id) = id {
         certificates.retain(|certificate| certificate.certificate_id.eq_ignore_ascii_case(id));
     } else if !certificates.is_empty() {

@@ -11,8 +11,6 @@ use strongroom_wire::v1::{
 
 use crate::text;
 
-/// A certificate that expires within this time needs attention, because nodes renew theirs earlier.
-const CERTIFICATE_WARNING_MS: u64 = 14 * 86_400_000;
 /// The checks of `doctor` whose findings the list already shows in its own words, with links.
 const CHECKS_SHOWN_ELSEWHERE: [&str; 4] = ["seal", "members", "backups", "new keys"];
 /// The kind of warning that says that backups fail.
@@ -100,14 +98,6 @@ impl ClusterFacts<'_> {
                     let text = format!("{name} is {}.", text::node_state(state).to_lowercase());
                     items.push(AttentionItem::urgent("/console/ceremony", text));
                 }
-            }
-            // Nodes older than version 0.9.0 report no warnings, so check their certificates here.
-            let expires_ms = member.certificate_not_after_ms;
-            let soon_ms = self.overview.cluster_time_ms + CERTIFICATE_WARNING_MS;
-            if member.warnings.is_empty() && (1..soon_ms).contains(&expires_ms) {
-                let text =
-                    format!("The certificate of {name} expires on {}.", text::date(expires_ms));
-                items.push(AttentionItem::urgent(CLUSTER_PAGE, text));
             }
         }
         items

@@ -3,7 +3,7 @@
 use serde_json::json;
 use strongroom_operations::{
     JournalProperty, ObjectKind,
-    legacy::journal::{IMPORTED_PREFIX, SERVICE_MANAGED_SUFFIX},
+    stored_text::journal::{IMPORTED_PREFIX, SERVICE_MANAGED_SUFFIX},
 };
 use strongroom_policy::GrantContextConstraint;
 

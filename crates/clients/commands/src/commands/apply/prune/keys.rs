@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::StreamExt as _;
-use strongroom_client::{Client, Error, ErrorKind, proto::*};
+use strongroom_client::{Client, Error, proto::*};
 use strongroom_policy::PolicyKind;
 
 use super::references::{PrincipalReferences, ReferenceOrigin, ReferenceSource};
@@ -27,11 +27,7 @@ async fn look_up_grants(
     if !may_look_up(client, &request).await {
         return Ok(None);
     }
-    match grants::list_all_grants(client, key_id).await {
-        // An older node does not say beforehand what it denies.
-        Err(error) if error.kind() == ErrorKind::Denied => Ok(None),
-        listed => listed.map(Some),
-    }
+    grants::list_all_grants(client, key_id).await.map(Some)
 }
 
 impl ApplyPlan<'_> {

@@ -5,7 +5,7 @@ use std::{
     io::{self, IsTerminal as _},
 };
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::Context as _;
 use data_encoding::HEXLOWER;
 use serde::Serialize;
 use strongroom_base::KeyId;
@@ -60,12 +60,7 @@ pub(super) async fn find_receiving_node(
     let prepared = on_first_available_node(&session.client, async |node| {
         node.prepare_key_restore(PrepareKeyRestoreRequest {}).await.map(|receiver| (node, receiver))
     });
-    match with_spinner(session.output, "asking the nodes", prepared).await {
-        Err(error) if error.code() == Code::Unimplemented => {
-            bail!("the node's program can't restore a key: upgrade all nodes")
-        }
-        prepared => Ok(prepared?),
-    }
+    Ok(with_spinner(session.output, "asking the nodes", prepared).await?)
 }
 
 /// Offers keys to the cluster, and approves their restore with the given shares, or prints how share
@@ -133,10 +128,6 @@ async fn offer_set(
     ceremony: &mut KeyCeremony,
 ) -> anyhow::Result<BeginKeyRestoreRequest> {
     let set_size_max = first_receiver.set_size_max;
-    ensure!(
-        set_size_max > 0,
-        "the node's program restores only one named key at a time: upgrade it"
-    );
     let mut random = [0; 16];
     getrandom::fill(&mut random).context("the system gives no random bytes")?;
     let mut set = BeginKeyRestoreRequest { set_id: HEXLOWER.encode(&random), ..<_>::default() };

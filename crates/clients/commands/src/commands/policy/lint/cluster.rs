@@ -1,43 +1,31 @@
-//! Lints all policy documents and tokens of a cluster. It also works with clusters from before
-//! version 0.9.0.
+//! Lints all policy documents of a cluster.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
 use strongroom_admin_workflows::unmatched;
 use strongroom_client::{
     Code,
-    proto::{
-        GetInlinePolicyRequest, GetKeyPolicyRequest, GetPolicyRequest, GetStrictPermissionsRequest,
-        ListKeysRequest, ListTokensRequest, Role,
-    },
+    proto::{GetInlinePolicyRequest, GetKeyPolicyRequest, GetPolicyRequest, ListKeysRequest},
 };
-use strongroom_policy::{
-    Action, PolicyCaller, PolicyDocument, PolicyKind, changed_by_strict_permissions,
-    changed_by_upgrade, find_deny_for_other_keys, find_refusal_reason, lint,
-};
+use strongroom_policy::{PolicyDocument, PolicyKind, find_deny_for_other_keys, lint};
 
-use super::{PolicyLintFindings, strict_impact};
+use super::PolicyLintFindings;
 use crate::{
     commands::{group, identity_provider, policy, role, team, user},
     connect::CommandSession,
-    names,
     progress::{all_pages, with_spinner},
     workflows::look_up,
 };
 
 /// The number of key policies that are requested concurrently.
 const CONCURRENT_REQUESTS: usize = 16;
-/// The time limit for searching the audit log, and for each list that documents are compared with.
+/// The time limit for each list that documents are compared with.
 const SEARCH_TIME: Duration = Duration::from_secs(300);
 
 /// Collects the findings about a cluster's documents, as lines that each start with their subject.
 struct ClusterPolicyLinter {
     findings: Vec<String>,
-    /// Whether the cluster has yet to be upgraded, or to turn on strict permissions.
-    is_upgrading: bool,
-    /// Whether `iam:` actions in policies take effect in the cluster that is being linted.
-    has_iam_permissions: bool,
     /// The text of the policy that keys get by default, which need not be compared with the
     /// cluster.
     default_key_policy: String,
@@ -64,102 +52,57 @@ impl ClusterPolicyLinter {
             .iter()
             .flat_map(|arn| strongroom_policy::lint_conditions_on_name(&document, arn));
         self.findings.extend(reused.map(|advice| format!("{subject}: {advice}")));
-        let document = if self.has_iam_permissions {
-            document
-        } else {
-            let changes = strongroom_policy::changed_by_iam_permissions(&document);
-            self.findings.extend(changes.iter().map(|change| format!("{subject}: {change}")));
-            document.without_iam()
-        };
         self.findings.extend(lint(&document).iter().map(|advice| format!("{subject}: {advice}")));
-        if self.is_upgrading {
-            let changes = changed_by_upgrade(&document);
-            self.findings.extend(
-                changes.iter().map(|change| format!("{subject}: from version 0.9.0 on: {change}")),
-            );
-        }
         // Skip the default key policy, which most keys have and which refers to nothing.
         let is_default = kind == PolicyKind::Key && text == self.default_key_policy;
         if !is_default {
             self.documents.push((format!("{subject}: "), document.clone()));
         }
-        // Identity-based policies are reported later, together with their holders.
-        if kind == PolicyKind::Trust {
-            self.check_second_actions(subject, &document);
-        }
         Some(document)
-    }
-
-    /// Reports where strict permissions would need a further action that the document lacks, such
-    /// as `kms:TagResource` for `CreateKey`.
-    fn check_second_actions(&mut self, subject: &str, document: &PolicyDocument) {
-        if self.is_upgrading {
-            let changes = changed_by_strict_permissions(document);
-            self.findings.extend(changes.iter().map(|change| format!("{subject}: {change}")));
-        }
     }
 
     fn check_key_policy(&mut self, subject: &str, key_id: &str, text: &str) {
         let Some(document) = self.check_document(subject, PolicyKind::Key, text) else { return };
         let for_other_keys = find_deny_for_other_keys(&document, None, key_id);
         self.findings.extend(for_other_keys.iter().map(|advice| format!("{subject}: {advice}")));
-        if self.is_upgrading && for_other_keys.or(find_refusal_reason(&document, None)).is_some() {
-            self.findings.push(format!(
-                "{subject}: with strict permissions, a new key with this policy is refused"
-            ));
-        }
-        // A key policy affects second actions only in requests about multi-Region keys.
-        if key_id.starts_with("mrk-") {
-            self.check_second_actions(subject, &document);
-        }
     }
 }
 
-/// Fetches and lints all managed, inline, trust and key policies, and reports whom strict
-/// permissions would refuse.
+/// Fetches and lints all managed, inline, trust and key policies.
 pub(super) async fn lint_cluster_policies(
     session: &CommandSession,
 ) -> anyhow::Result<PolicyLintFindings> {
     let CommandSession { client, output, .. } = session;
-    let strict = look_up(client, GetStrictPermissionsRequest {});
-    // An older cluster does not implement this request. Any other error shows up again below.
-    let switches = with_spinner(*output, "asking", strict).await.ok().flatten().unwrap_or_default();
-    let is_upgrading = !switches.enabled;
     let caller = client.who_am_i(<_>::default()).await?;
     let arn_part = |index| caller.arn.split(':').nth(index).unwrap_or_default();
     let mut findings = ClusterPolicyLinter {
         documents: Vec::new(),
         default_key_policy: strongroom_policy::default_key_policy(arn_part(1), arn_part(4)),
         findings: Vec::new(),
-        is_upgrading,
-        has_iam_permissions: switches.iam_permissions,
         reused_arns: Vec::new(),
     };
     let all_roles = role::fetch_all_roles(session, "").await?;
     if let Err(error) = lint_inline_policies(session, &all_roles, &mut findings).await {
         findings.findings.push(format!("inline policies and reused names: not checked: {error:#}"));
     }
-    let mut policies = BTreeMap::new();
     for listed in policy::fetch_all_policies(session, "").await? {
-        let (name, is_fixed) = (listed.policy_name, listed.created_ms == 0);
-        let call = client.get_policy(GetPolicyRequest { policy_name: name.clone() });
-        let text = with_spinner(*output, "reading policies", call)
-            .await?
-            .policy
-            .unwrap_or_default()
-            .document;
-        let document = match is_fixed {
-            true => PolicyDocument::parse(PolicyKind::Managed, text.as_bytes()).ok(),
-            false => findings.check_document(&format!("policy {name}"), PolicyKind::Managed, &text),
-        };
-        policies.extend(document.map(|document| (name, document)));
+        // Nobody can change a built-in policy, so findings about it would not help.
+        let is_built_in = listed.created_ms == 0;
+        if is_built_in {
+            continue;
+        }
+        let subject = format!("policy {}", listed.policy_name);
+        let call = client.get_policy(GetPolicyRequest { policy_name: listed.policy_name });
+        let policy = with_spinner(*output, "reading policies", call).await?.policy;
+        findings.check_document(
+            &subject,
+            PolicyKind::Managed,
+            &policy.unwrap_or_default().document,
+        );
     }
-    let mut roles = Vec::new();
     let mut trusts = Vec::new();
     for role in all_roles {
-        let principal = role.principal.unwrap_or_default();
-        let name = principal.principal_name.clone();
-        roles.push(principal);
+        let name = role.principal.unwrap_or_default().principal_name;
         let trust = findings.check_document(
             &format!("trust policy of {name}"),
             PolicyKind::Trust,
@@ -168,28 +111,6 @@ pub(super) async fn lint_cluster_policies(
         trusts.extend(trust.map(|trust| (name, trust)));
     }
     lint_key_policies(session, &mut findings).await?;
-    if is_upgrading {
-        let holders = match strict_impact::fetch_policy_holders(session, roles).await {
-            Ok(holders) => holders,
-            Err(error) => {
-                findings.findings.push(format!("users and groups: not checked: {error:#}"));
-                Vec::new()
-            }
-        };
-        if !trusts.is_empty() {
-            findings
-                .findings
-                .extend(limited_token_findings(session, &trusts, &policies, &holders).await?);
-        }
-        findings.findings.extend(strict_impact::findings_from_policies(
-            &policies,
-            &holders,
-            !trusts.is_empty(),
-        ));
-        findings
-            .findings
-            .extend(strict_impact::find_callers_refused_if_strict(session, SEARCH_TIME).await);
-    }
     let comparing = unmatched::check_documents(session, &findings.documents, SEARCH_TIME);
     let mut notes = with_spinner(*output, "comparing", comparing).await;
     // A member of a team can see neither providers nor anything outside the team.
@@ -206,8 +127,7 @@ pub(super) async fn lint_cluster_policies(
     Ok(PolicyLintFindings { advice: findings.findings, notes })
 }
 
-/// Returns a note for each name in a trust policy that is ignored unless its provider has extended
-/// names.
+/// Returns a note for each name in a trust policy that has no effect with its identity provider.
 async fn ignored_provider_name_notes(
     session: &CommandSession,
     trusts: &[(String, PolicyDocument)],
@@ -218,8 +138,7 @@ async fn ignored_provider_name_notes(
     }
     for provider in identity_provider::fetch_identity_providers(session).await? {
         for (role, trust) in trusts {
-            let ignored =
-                trust.ineffective_provider_names(&provider.url, provider.extended_names());
+            let ignored = trust.ineffective_provider_names(&provider.url);
             notes.extend(ignored.iter().map(|name| format!("trust policy of {role}: {name}")));
         }
     }
@@ -257,43 +176,6 @@ async fn lint_key_policies(
     Ok(with_spinner(*output, "reading key policies", check_all).await?)
 }
 
-/// Returns a finding for each token with a fixed role whose user may be able to assume an IAM role,
-/// because the fixed role limits those sessions.
-async fn limited_token_findings(
-    session: &CommandSession,
-    trusts: &[(String, PolicyDocument)],
-    policies: &BTreeMap<String, PolicyDocument>,
-    holders: &[strict_impact::PolicyHolder],
-) -> anyhow::Result<Vec<String>> {
-    let CommandSession { client, output, .. } = session;
-    let holders: BTreeMap<_, _> =
-        holders.iter().map(|holder| (&holder.principal.principal_id, holder)).collect();
-    let tokens = all_pages(*output, "listing tokens", async |marker| {
-        let page = client.list_tokens(ListTokensRequest { limit: 0, marker }).await?;
-        Ok((page.tokens, page.next_marker))
-    });
-    let tokens =
-        tokens.await?.into_iter().filter(|token| token.valid && token.role() != Role::Policy);
-    let lines = tokens.filter_map(|token| {
-        let holder = holders.get(&token.principal_id)?;
-        let by_account = token.role() == Role::Administrator || holder.can_do(policies, Action::AssumeRole);
-        let caller = PolicyCaller::User { arn: &holder.principal.arn };
-        let roles = trusts.iter().filter(|(_, trust)| trust.can_allow_caller(Action::AssumeRole, caller, by_account));
-        let roles: Vec<_> = roles.map(|(name, _)| name.as_str()).collect();
-        (!roles.is_empty()).then(|| {
-            format!(
-                "token {} of {}: from version 0.9.0 on: its sessions of {} can do no more than the role {}; for \
-                 more, use a token of the role policy",
-                token.token_id,
-                token.principal_name,
-                roles.join(", "),
-                names::fixed_role_name(token.role)
-            )
-        })
-    });
-    Ok(lines.collect())
-}
-
 /// Lints all inline policies. Also records the reused names, which all later checks need.
 async fn lint_inline_policies(
     session: &CommandSession,
@@ -319,9 +201,7 @@ async fn lint_inline_policies(
             let subject = format!("inline policy {policy_name} of {holder}");
             let request = GetInlinePolicyRequest { holder: holder.clone(), policy_name };
             let text = session.client.get_inline_policy(request).await?.document;
-            if let Some(document) = linter.check_document(&subject, PolicyKind::Inline, &text) {
-                linter.check_second_actions(&subject, &document);
-            }
+            linter.check_document(&subject, PolicyKind::Inline, &text);
         }
     }
     Ok(())

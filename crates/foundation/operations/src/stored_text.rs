@@ -1,52 +1,9 @@
-//! The only code that parses Strongroom's own human-readable messages.
+//! Parsers for text that the cluster has stored: in audit events, the journal and pending changes.
 //!
-//! Each function names the releases whose nodes or stored records need it. The wording of those
-//! releases is fixed, so nothing here changes when a current message does. New code sends a
-//! structured field instead.
+//! Stored text is never rewritten, so its wording is a format. No code parses the message of a
+//! response; a node sends a structured field instead.
 
-use crate::{DenialKind, ErrorCause, Reason};
-
-/// Infers an error's cause from its message, for nodes up to 0.11, which send no
-/// [`ErrorCause::FIELD`].
-#[must_use]
-pub fn infer_cause(reason: Reason, message: &str) -> Option<ErrorCause> {
-    let (words, cause) = match reason {
-        Reason::MalformedPolicy => ("will not allow you to update", ErrorCause::KeyPolicyLockout),
-        Reason::PrincipalInUse => ("KMIP", ErrorCause::KmipObjects),
-        Reason::PolicyNotFound => ("no such version", ErrorCause::NoSuchVersion),
-        Reason::LastAdministrator => ("another administrator", ErrorCause::OwnRights),
-        _ => return None,
-    };
-    message.contains(words).then_some(cause)
-}
-
-/// Extracts the caller's team and the denied action from the error message of a node up to 0.11.
-#[must_use]
-pub fn parse_team_and_action(message: &str) -> Option<(&str, &str)> {
-    let (caller, rest) = message.split_once(" is not authorized to perform: ")?;
-    let team = caller.split_once(":user/teams/")?.1.split('/').next()?;
-    Some((team, rest.split(' ').next()?))
-}
-
-/// Whether the error message of a batch item is about its `key_id`. Nodes up to 0.11 name no field
-/// in such errors.
-#[must_use]
-pub fn is_about_key_id(message: &str) -> bool {
-    message.contains("key_id")
-}
-
-/// Whether the error message of a member up to 0.11 means that the calling node was removed from
-/// the cluster.
-#[must_use]
-pub fn is_node_removed_message(message: &str) -> bool {
-    message.contains("was removed from this cluster")
-}
-
-/// Whether a finding of a node up to 0.11 says that nothing was measured.
-#[must_use]
-pub fn is_unmeasured(finding: &str) -> bool {
-    finding.starts_with("not measured")
-}
+use crate::DenialKind;
 
 /// Infers the kind of a denial from an audit event that a node up to 0.11 recorded. Such events
 /// stay in archives permanently.
@@ -174,16 +131,5 @@ mod tests {
             assert_eq!(infer_denial_kind(&cause, false), kind, "{cause}");
         }
         assert_eq!(infer_denial_kind(missing, true), DenialKind::MissingKey);
-    }
-
-    #[test]
-    fn only_the_denial_of_a_team_member_names_a_team() {
-        let denial = |path: &str| {
-            format!(
-                "User: arn:aws:iam::1:user/{path} is not authorized to perform: kms:Sign on resource: *"
-            )
-        };
-        assert_eq!(parse_team_and_action(&denial("teams/shop/ann")), Some(("shop", "kms:Sign")));
-        assert_eq!(parse_team_and_action(&denial("ann")), None);
     }
 }
