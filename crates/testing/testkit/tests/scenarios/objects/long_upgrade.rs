@@ -12,19 +12,19 @@ use super::{
     bucket_settings::{TAGGED, block, require_tls},
     header, refused,
 };
-use crate::upgrades::earlier;
+use crate::upgrades::earlier_program;
 
 /// The MD5 of `a`, in base64.
 const MD5_OF_A: &str = "DMF1ucDxtqgxw5niaXcmYQ==";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_old_and_a_new_gateway_share_a_store() {
-    let Some(program) = earlier() else { return };
+    let Some(program) = earlier_program() else { return };
     let site = Site::new("s3-old-gateway", 1, "").await;
     let settings = format!("store.directory = {:?}", site.gateway.store());
     let gateway = GatewayProcess::start(&site.cluster, 2, &site.token, &settings).await.unwrap();
     gateway.kill();
-    gateway.restart_as(program.as_ref()).await.unwrap();
+    gateway.restart_as(&program).await.unwrap();
     let new = &site.client;
     let old = gateway.client((new.access_key_id.clone(), new.secret_access_key.clone())).unwrap();
     let with_key = Sse::Kms.upload_headers(&site.tenant.key_id);
@@ -63,8 +63,8 @@ async fn an_old_and_a_new_gateway_share_a_store() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_gateway_serves_with_old_nodes() {
-    let Some(program) = earlier() else { return };
-    let cluster = Cluster::builder("s3-old-nodes").nodes(1).program(program.into()).serving().await;
+    let Some(program) = earlier_program() else { return };
+    let cluster = Cluster::builder("s3-old-nodes").nodes(1).program(program).serving().await;
     let site = Site::of(cluster.unwrap(), "").await;
     site.put("/data/a", Sse::Kms, b"a").await.unwrap();
     block(&site.client, "RestrictPublicBuckets").await.unwrap();
