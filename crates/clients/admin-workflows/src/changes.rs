@@ -12,6 +12,7 @@ use crate::{Calls, found, names, v1::*};
 /// The title template of each operation. A name in braces is replaced by that part of the change.
 /// Other operations use their own name, split into words.
 const CHANGE_TITLE_TEMPLATES: &[(Op, &str)] = &[
+    (Op::AcceptMigration, "Accept the list {code} of `strongroom cluster migration`"),
     (Op::AddMember, "Add the node {node}"),
     (Op::AddUserToGroup, "Add {principal} to the group {group}"),
     (Op::AttachPolicy, "Give the policy {policy} to {principal}{group}"),

@@ -7,22 +7,23 @@ use crate::{
     client::{Client, calls},
     error::Error,
     proto::{
-        AcceptRiskRequest, AcceptRiskResponse, AccessObjectRequest, AccessObjectResponse,
-        AddUserToGroupRequest, AddUserToGroupResponse, ApproveChangeRequest, ApproveChangeResponse,
-        AssumeRoleRequest, AssumeRoleResponse, AssumeRoleWithWebIdentityRequest,
-        AttachPolicyRequest, AttachPolicyResponse, CreateAccessKeyRequest, CreateAccessKeyResponse,
-        CreateGrantRequest, CreateGrantResponse, CreateGroupRequest, CreateGroupResponse,
-        CreateRoleRequest, CreateRoleResponse, CreateUserRequest, CreateUserResponse,
-        DeleteAccessKeyRequest, DeleteAccessKeyResponse, DeleteGroupRequest, DeleteGroupResponse,
-        DeleteIdentityProviderRequest, DeleteIdentityProviderResponse, DeletePolicyRequest,
-        DeletePolicyResponse, DeleteRoleRequest, DeleteRoleResponse, DeleteUserRequest,
-        DeleteUserResponse, DescribeCustomKeyStoresRequest, DescribeCustomKeyStoresResponse,
-        DetachPolicyRequest, DetachPolicyResponse, ForgetRegionRequest, ForgetRegionResponse,
-        GetGroupRequest, GetGroupResponse, GetKeyPolicyRequest, GetKeyPolicyResponse,
-        GetPolicyRequest, GetPolicyResponse, GetRoleRequest, GetRoleResponse,
-        GetSessionTokenRequest, GetUserRequest, GetUserResponse, ListAccessKeysRequest,
-        ListAccessKeysResponse, ListGrantsRequest, ListGrantsResponse, ListGroupsRequest,
-        ListGroupsResponse, ListIdentityProvidersRequest, ListIdentityProvidersResponse,
+        AcceptMigrationRequest, AcceptMigrationResponse, AcceptRiskRequest, AcceptRiskResponse,
+        AccessObjectRequest, AccessObjectResponse, AddUserToGroupRequest, AddUserToGroupResponse,
+        ApproveChangeRequest, ApproveChangeResponse, AssumeRoleRequest, AssumeRoleResponse,
+        AssumeRoleWithWebIdentityRequest, AttachPolicyRequest, AttachPolicyResponse,
+        CreateAccessKeyRequest, CreateAccessKeyResponse, CreateGrantRequest, CreateGrantResponse,
+        CreateGroupRequest, CreateGroupResponse, CreateRoleRequest, CreateRoleResponse,
+        CreateUserRequest, CreateUserResponse, DeleteAccessKeyRequest, DeleteAccessKeyResponse,
+        DeleteGroupRequest, DeleteGroupResponse, DeleteIdentityProviderRequest,
+        DeleteIdentityProviderResponse, DeletePolicyRequest, DeletePolicyResponse,
+        DeleteRoleRequest, DeleteRoleResponse, DeleteUserRequest, DeleteUserResponse,
+        DescribeCustomKeyStoresRequest, DescribeCustomKeyStoresResponse, DetachPolicyRequest,
+        DetachPolicyResponse, ForgetRegionRequest, ForgetRegionResponse, GetGroupRequest,
+        GetGroupResponse, GetKeyPolicyRequest, GetKeyPolicyResponse, GetPolicyRequest,
+        GetPolicyResponse, GetRoleRequest, GetRoleResponse, GetSessionTokenRequest, GetUserRequest,
+        GetUserResponse, ListAccessKeysRequest, ListAccessKeysResponse, ListGrantsRequest,
+        ListGrantsResponse, ListGroupsRequest, ListGroupsResponse, ListHeldChangesRequest,
+        ListHeldChangesResponse, ListIdentityProvidersRequest, ListIdentityProvidersResponse,
         ListKeyPoliciesRequest, ListKeyPoliciesResponse, ListKmipObjectsRequest,
         ListKmipObjectsResponse, ListLockOutsRequest, ListLockOutsResponse,
         ListPendingChangesRequest, ListPendingChangesResponse, ListPoliciesRequest,
@@ -182,6 +183,10 @@ calls! {
     list_risks(ListRisksRequest) -> ListRisksResponse;
     /// Accepts a risk of the production checklist, or withdraws the acceptance.
     accept_risk(AcceptRiskRequest) -> AcceptRiskResponse;
+    /// Lists what the migration of an upgraded cluster holds back.
+    list_held_changes(ListHeldChangesRequest) -> ListHeldChangesResponse;
+    /// Accepts that list, so that nothing is held back any more.
+    accept_migration(AcceptMigrationRequest) -> AcceptMigrationResponse;
     /// Issues a new certificate from the cluster's CA to every member.
     reissue_node_certificates(
         ReissueNodeCertificatesRequest) -> ReissueNodeCertificatesResponse;

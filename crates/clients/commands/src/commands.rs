@@ -38,6 +38,7 @@ pub(crate) mod lock_out;
 pub(crate) mod login;
 pub(crate) mod luks;
 pub(crate) mod members;
+pub(crate) mod migration;
 pub(crate) mod policy;
 pub mod recover;
 pub(crate) mod rekey;

@@ -36,12 +36,12 @@ use strongroom_base::{
 };
 use strongroom_crypto::{
     AuditKey, BATCH_PUBLIC_KEY_BYTES, BarrierKey, BatchKey, BatchSignature, DecryptionError,
-    Entropy, HandoverKey, IndexKey, InvalidMemberSignature, KeyringAddress, KeyringError,
-    LeaderRequestBinding, Nonces, RootKey, RowAddress, SecretBytes, SessionPlaintext, TokenSecret,
-    audit_body_epoch, batch_public_key, decrypt_audit_body, decrypt_page_marker, decrypt_row,
-    encrypt_audit_body, encrypt_page_marker, encrypt_row, leader_response_mac, name_row_id,
-    row_epoch, sign_backup, sign_batch, sign_batch_blake3, sign_members, sign_note, sign_segment,
-    sign_snapshot, token_row_id, unwrap_keyring, verify_leader_response, wrap_keyring,
+    Entropy, IndexKey, InvalidMemberSignature, KeyringAddress, KeyringError, LeaderRequestBinding,
+    Nonces, RootKey, RowAddress, SecretBytes, SessionPlaintext, TokenSecret, audit_body_epoch,
+    batch_public_key, decrypt_audit_body, decrypt_page_marker, decrypt_row, encrypt_audit_body,
+    encrypt_page_marker, encrypt_row, leader_response_mac, name_row_id, row_epoch, sign_backup,
+    sign_batch, sign_batch_blake3, sign_members, sign_note, sign_segment, sign_snapshot,
+    token_row_id, unwrap_keyring, verify_leader_response, wrap_keyring,
 };
 
 use self::session_keys::SessionKeys;
@@ -134,8 +134,6 @@ impl Keyring {
     /// encrypt all new data. If there is no room for an audit key or a session key, the newest one
     /// of that kind stays in use. The index key and the batch key stay the same.
     ///
-    /// Only programs that support cluster version 24 can read the result.
-    ///
     /// # Errors
     ///
     /// [`KeyringFull`] if there is no room for a barrier key.
@@ -145,8 +143,8 @@ impl Keyring {
         Ok(renewed)
     }
 
-    /// Like [`Keyring::renew`], for cluster versions before 24: the session key stays the same, and
-    /// the limit is [`LEGACY_KEYRING_EPOCHS_MAX`].
+    /// Like [`Keyring::renew`], as cluster versions before 24 did it: the session key stays the same,
+    /// and the limit is [`LEGACY_KEYRING_EPOCHS_MAX`]. Tests of stored keyrings need it.
     ///
     /// # Errors
     ///
@@ -420,12 +418,6 @@ impl Keyring {
         mac: &[u8],
     ) -> Result<(), InvalidMemberSignature> {
         verify_leader_response(&self.batch_key, request, response, mac)
-    }
-
-    /// Returns the key that authenticates a new root key before cluster version 24.
-    #[must_use]
-    pub fn legacy_handover_key(&self) -> HandoverKey<'_> {
-        HandoverKey::Index(&self.index_key)
     }
 
     /// Wraps the keyring under the root key, and returns the record to store.

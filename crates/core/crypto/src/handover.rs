@@ -4,38 +4,17 @@
 //! The layout is in module `ciphertext_layout`, with epoch 0.
 //!
 //! ```text
-//! key = KBKDF(handover key, label HANDOVER, N)
+//! key = KBKDF(replaced root key, label HANDOVER, N)
 //! AAD = header(33) ‖ cluster id ‖ seal epoch
 //! ```
 
 use strongroom_base::{BarrierEpoch, ClusterId, SealEpoch};
 
-use crate::{
-    DecryptionError, IndexKey, Nonces, RootKey, ciphertext_layout::CiphertextFormat, labels,
-};
+use crate::{DecryptionError, Nonces, RootKey, ciphertext_layout::CiphertextFormat, labels};
 
 /// The key epoch in the header of a root key that is handed over.
 const EPOCH: BarrierEpoch = BarrierEpoch(0);
-
-/// The key with which a member proves that it is unsealed when it hands over a new root key.
-#[derive(Clone, Copy)]
-pub enum HandoverKey<'a> {
-    /// The root key that is being replaced, with format `0x96`. Holders of earlier shares don't
-    /// know it.
-    Root(&'a RootKey),
-    /// The index key, with format `0x94`. Only for cluster versions before 24.
-    Index(&'a IndexKey),
-}
-
-impl<'a> HandoverKey<'a> {
-    fn format_and_bytes(self) -> (CiphertextFormat, &'a [u8; 32]) {
-        let (format, bytes) = match self {
-            Self::Root(key) => (0x96, key.expose()),
-            Self::Index(key) => (0x94, key.expose()),
-        };
-        (CiphertextFormat { format, label: labels::HANDOVER }, bytes)
-    }
-}
+const FORMAT: CiphertextFormat = CiphertextFormat { format: 0x96, label: labels::HANDOVER };
 
 /// Returns a function that appends the cluster id and seal epoch to the associated data of a root
 /// key that is handed over.
@@ -46,17 +25,17 @@ fn append_address(cluster: ClusterId, epoch: SealEpoch) -> impl FnOnce(&mut Vec<
     }
 }
 
-/// Wraps the root key of `epoch` so that any unsealed member can unwrap it.
+/// Wraps the root key of `epoch` under the root key that it replaces. That proves that the sender is
+/// unsealed, because the holders of earlier shares don't know that key.
 #[must_use]
 pub fn wrap_root_key_for_handover(
-    key: HandoverKey<'_>,
+    replaced: &RootKey,
     nonces: Nonces,
     cluster: ClusterId,
     epoch: SealEpoch,
     root: &RootKey,
 ) -> Vec<u8> {
-    let (format, key) = key.format_and_bytes();
-    format.encrypt(key, EPOCH, nonces, append_address(cluster, epoch), root.expose())
+    FORMAT.encrypt(replaced.expose(), EPOCH, nonces, append_address(cluster, epoch), root.expose())
 }
 
 /// Unwraps a root key that another member handed over.
@@ -65,13 +44,12 @@ pub fn wrap_root_key_for_handover(
 ///
 /// [`DecryptionError`] if the bytes are forged, or belong to another cluster or seal epoch.
 pub fn unwrap_handed_over_root_key(
-    key: HandoverKey<'_>,
+    replaced: &RootKey,
     cluster: ClusterId,
     epoch: SealEpoch,
     wrapped: &[u8],
 ) -> Result<RootKey, DecryptionError> {
-    let (format, key) = key.format_and_bytes();
-    let unwrapped = format.decrypt(key, append_address(cluster, epoch), wrapped)?;
+    let unwrapped = FORMAT.decrypt(replaced.expose(), append_address(cluster, epoch), wrapped)?;
     let bytes: &[u8; RootKey::LEN] =
         unwrapped.expose().try_into().map_err(|_| DecryptionError::Malformed)?;
     Ok(RootKey::init_with(|root| root.copy_from_slice(bytes)))
@@ -87,29 +65,16 @@ mod tests {
         let root = RootKey::init_with(|key| key.fill(2));
         let cluster = ClusterId::from_bytes([3; 16]);
         let nonces = Nonces { derivation_nonce: [4; 16], iv: [5; 12] };
-        let mut wrapped = wrap_root_key_for_handover(
-            HandoverKey::Root(&current),
-            nonces,
-            cluster,
-            SealEpoch(2),
-            &root,
-        );
+        let mut wrapped =
+            wrap_root_key_for_handover(&current, nonces, cluster, SealEpoch(2), &root);
         let open = |cluster, epoch, wrapped: &[u8]| {
-            unwrap_handed_over_root_key(
-                HandoverKey::Root(&current),
-                cluster,
-                SealEpoch(epoch),
-                wrapped,
-            )
+            unwrap_handed_over_root_key(&current, cluster, SealEpoch(epoch), wrapped)
         };
         assert_eq!(open(cluster, 2, &wrapped).unwrap().expose(), root.expose());
         assert!(open(cluster, 3, &wrapped).is_err());
         assert!(open(ClusterId::from_bytes([4; 16]), 2, &wrapped).is_err());
         let other_root = RootKey::init_with(|key| key.fill(9));
-        let same_bytes = IndexKey::init_with(|key| key.fill(1));
-        for other in [HandoverKey::Root(&other_root), HandoverKey::Index(&same_bytes)] {
-            assert!(unwrap_handed_over_root_key(other, cluster, SealEpoch(2), &wrapped).is_err());
-        }
+        assert!(unwrap_handed_over_root_key(&other_root, cluster, SealEpoch(2), &wrapped).is_err());
         *wrapped.last_mut().unwrap() ^= 1;
         assert!(open(cluster, 2, &wrapped).is_err());
     }

@@ -41,8 +41,7 @@ pub const MARKER: DomainLabel = DomainLabel("strongroom/marker/v1");
 pub const SESSION: DomainLabel = DomainLabel("strongroom/session/v1");
 /// Derives the key that wraps key material for another cluster from a shared secret (KBKDF).
 pub const TRANSFER: DomainLabel = DomainLabel("strongroom/transfer/v1");
-/// Derives the key that wraps a new root key for other members from the current root key, or
-/// before cluster version 24 from the index key (KBKDF).
+/// Derives the key that wraps a new root key for other members from the current root key (KBKDF).
 pub const HANDOVER: DomainLabel = DomainLabel("strongroom/handover/v1");
 /// Derives the key that protects an unsealer's stored data, from a key file or from the key that
 /// the unsealer wraps (KBKDF).

@@ -35,7 +35,7 @@
 //! | `0x91` | pagination marker | `marker` |
 //! | `0x92` | session record | `session` |
 //! | `0x93` | key material for another cluster | `transfer` |
-//! | `0x94` | root key for other members | `handover` |
+//! | `0x94` | not used any more, and never stored | – |
 //! | `0x95` | root key as stored for an unsealer | `unsealer` |
 //! | `0xa1` | wrapping key for an import, plaintext of its row | crate `model`, `rows/import` |
 //! | `0xb1` | import token | crate `model`, `import/token` |
@@ -111,7 +111,7 @@ pub use envelope::{
     ChunkAuthenticationFailed, ChunkKey, ChunkPosition, CommitmentMismatch,
     ENVELOPE_COMMITMENT_BYTES, EnvelopeKeys, EnvelopeSuite, MESSAGE_ID_BYTES,
 };
-pub use handover::{HandoverKey, unwrap_handed_over_root_key, wrap_root_key_for_handover};
+pub use handover::{unwrap_handed_over_root_key, wrap_root_key_for_handover};
 pub use index::{ROW_ID_HASH_BYTES, name_row_id, token_row_id};
 pub use keyring_record::{KeyringAddress, KeyringError, unwrap_keyring, wrap_keyring};
 pub use keys::{

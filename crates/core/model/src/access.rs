@@ -23,12 +23,10 @@ pub(crate) mod reused_names;
 pub(crate) mod rights;
 pub(crate) mod sessions;
 pub(crate) mod simulate;
-pub(crate) mod strict;
 pub(crate) mod tags;
 pub(crate) mod teams;
 pub(crate) mod tokens;
 pub(crate) mod trust;
-pub(crate) mod unrecorded_detach;
 pub(crate) mod users;
 
 use std::{net::IpAddr, sync::Arc};
@@ -235,17 +233,10 @@ impl AuthenticatedCaller {
         self.expires.is_some_and(|own| expires.is_none_or(|new| new > own))
     }
 
-    /// Returns whether credentials that the caller creates for itself should be marked as known to
-    /// it alone. Always false in a cluster version whose nodes could not read that mark.
-    pub(crate) fn stays_sole_holder(&self, cluster: &ClusterInfo) -> bool {
-        self.sole_holder && cluster.version >= ClusterInfo::VERSION_WITH_APPROVALS
-    }
-
     /// Returns the person to record as the only one who may have kept a copy of credentials that
-    /// the caller creates for someone else. `None` if more people may have a copy, or if the
-    /// cluster version is too old to store this.
-    pub(crate) fn handover_person(&self, cluster: &ClusterInfo) -> Option<PrincipalId> {
-        self.person().filter(|_| self.stays_sole_holder(cluster))
+    /// the caller creates for someone else. `None` if more people may have a copy.
+    pub(crate) fn handover_person(&self) -> Option<PrincipalId> {
+        self.person().filter(|_| self.sole_holder)
     }
 
     /// Returns whether the caller uses an administrator's token that never expires. Only such a

@@ -205,8 +205,6 @@ pub(crate) struct DecisionReader<'a> {
     pub(crate) explanations: Option<Vec<PolicyExplanation>>,
     /// Draft policies that a simulation treats as if they were in force.
     pub(crate) drafts: crate::access::rights::DraftPolicies,
-    /// A refusal that was tolerated only because strict permissions are off.
-    pub(crate) tolerated_refusal: Option<Box<Refusal>>,
 }
 
 /// The result of checking a change against the second-person rule ([`crate::access::approvals`]).
@@ -243,7 +241,6 @@ impl<'a> DecisionReader<'a> {
             approval,
             explanations: None,
             drafts: <_>::default(),
-            tolerated_refusal: None,
         }
     }
 
@@ -261,7 +258,6 @@ impl<'a> DecisionReader<'a> {
             approval,
             explanations: None,
             drafts: <_>::default(),
-            tolerated_refusal: None,
         }
     }
 
@@ -421,11 +417,8 @@ impl<'a> DecisionReader<'a> {
 
     /// Converts the reader into a writer. `proof` is `None` only for a refusal.
     fn into_writer(self, proof: Option<AccessProof>) -> DecisionWriter {
-        let Self { ctx, reads, not_after, approval, tolerated_refusal, .. } = self;
-        let mut writer = DecisionWriter {
-            tolerated_refusal,
-            ..DecisionWriter::begin(proof, reads, ctx.applied, not_after)
-        };
+        let Self { ctx, reads, not_after, approval, .. } = self;
+        let mut writer = DecisionWriter::begin(proof, reads, ctx.applied, not_after);
         (writer.is_approval_checked, writer.approved) = match approval {
             ApprovalStatus::Unchecked | ApprovalStatus::Pending(..) => (false, None),
             ApprovalStatus::NotRequired => (true, None),
@@ -502,9 +495,6 @@ pub(crate) struct DecisionWriter {
     /// The pending change whose approval this decision consumes, and who approved it, for the audit
     /// event.
     approved: Option<(ChangeId, Approver)>,
-    /// A refusal that was tolerated only because strict permissions are off. The audit event
-    /// records it.
-    tolerated_refusal: Option<Box<Refusal>>,
 }
 
 impl DecisionWriter {
@@ -532,7 +522,6 @@ impl DecisionWriter {
             plain_writes,
             is_approval_checked: true,
             approved: None,
-            tolerated_refusal: None,
         }
     }
 
@@ -603,7 +592,6 @@ impl DecisionWriter {
             plain_writes,
             is_approval_checked,
             approved,
-            tolerated_refusal,
             ..
         } = self;
         let changes = !writes.is_empty() || !plain_writes.is_empty();
@@ -629,7 +617,7 @@ impl DecisionWriter {
             plain_writes,
             not_before: None,
             not_after,
-            event: event.with_tolerated_refusal(tolerated_refusal.as_deref()),
+            event,
             additional_events: Vec::new(),
             audit_step: None,
             is_recorded: true,

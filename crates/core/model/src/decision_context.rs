@@ -45,9 +45,9 @@ impl DecisionContext<'_> {
     pub(crate) fn add_common_reads(&self, reads: &mut ReadSet) {
         reads.expect_plain(PlainName::Keyring, self.keyring_revision);
         // A lagging node must not decide by the rules of a cluster version that has since been
-        // raised. The newest version needs no such check, because it can't be raised while this
-        // program is a member.
-        if self.cluster.version < ClusterInfo::VERSION_KNOWN {
+        // raised, or by a hold that has ended. Otherwise the record needs no check, because the
+        // newest version can't be raised while this program is a member.
+        if !self.cluster.is_migrated() || self.cluster.migration.holds_anything() {
             reads.expect_plain(PlainName::Cluster, self.cluster_revision);
         }
     }

@@ -142,10 +142,6 @@ pub enum Refusal {
     /// A user or role with this name already exists.
     #[error("the principal already exists")]
     PrincipalExists,
-    /// A deleted principal had this name, and the cluster version does not support reusing names
-    /// yet.
-    #[error("a deleted principal had this name: choose another one, or finish the upgrade first")]
-    PrincipalDeleted,
     /// A token request would create a user with the name of a deleted one, but did not opt in to
     /// reusing the name.
     #[error(
@@ -382,12 +378,11 @@ pub enum Refusal {
     /// An identity provider with this URL already exists.
     #[error("the identity provider already exists")]
     IdentityProviderExists,
-    /// The request needs a cluster setting that is off. The value is the setting's name in
-    /// `strongroom policy`.
+    /// The request could succeed only since the migration, which an administrator has yet to accept.
     #[error(
-        "this needs {0} permissions: see `strongroom policy lint`, then run `strongroom policy {0} on`"
+        "this is held back, because the upgrade could give somebody more access: an administrator must run `strongroom cluster migration`"
     )]
-    SettingIsOff(&'static str),
+    HeldByMigration,
     /// The change would break the isolation of a team, for example by giving its policies or its
     /// name prefix to an outsider.
     #[error("{0}")]

@@ -50,9 +50,6 @@ const CALLER_PROVIDER_PARAMETER: &str = "caller_provider";
 const CALLER_SUBJECT_PARAMETER: &str = "caller_subject";
 /// The name of the audit event parameter that holds the source identity of the caller's session.
 const CALLER_SOURCE_IDENTITY_PARAMETER: &str = "caller_source_identity";
-/// The name of the audit event parameter that records why strict permissions would have refused a
-/// request.
-const STRICT_REFUSAL: &str = "strict_would_refuse";
 /// The name of the audit event parameter that records why a request was denied.
 const DENIAL_CAUSE: &str = "denial_cause";
 /// The maximum recorded length of a denial's cause, which can quote arbitrarily long names from
@@ -77,8 +74,7 @@ pub struct AttemptMetadata {
     pub boot_count: u64,
     /// The time by the recording node's clock.
     pub node_time: UnixMillis,
-    /// Further details of the call. `None` if the cluster version is too old for every member to
-    /// read them.
+    /// Further details of the call. `None` if the record has no caller.
     pub details: Option<CallDetails>,
 }
 
@@ -296,20 +292,11 @@ impl EventDraft {
             return self;
         };
         if kind == DenialKind::MissingKey {
-            // `audit explain` in version 0.11 searches for these exact words.
+            // The caller is not told this, but whoever reads the event may know it.
             cause += "; the key does not exist";
         }
         self.parameter(DENIAL_CAUSE, &cause[..cause.floor_char_boundary(DENIAL_CAUSE_BYTES_MAX)])
             .parameter(DenialKind::FIELD, kind.name())
-    }
-
-    /// Records the refusal that strict permissions would have caused, if the request succeeds.
-    pub(crate) fn with_tolerated_refusal(self, refusal: Option<&Refusal>) -> Self {
-        let Some(refusal) = refusal.filter(|_| self.outcome == LeafOutcome::Success) else {
-            return self;
-        };
-        let cause = refusal.cause().map_or_else(|| refusal.to_string(), Into::into);
-        self.parameter(STRICT_REFUSAL, &cause[..cause.floor_char_boundary(DENIAL_CAUSE_BYTES_MAX)])
     }
 
     /// Sets the outcome to refused, with this reason.

@@ -76,7 +76,7 @@ pub fn encode_with_entries(
             decision.event.parameters.insert("unchanged".to_owned(), "true".to_owned());
             outcome = JournalOutcome::Unchanged;
         }
-    } else if context.ctx.cluster.has_journal() {
+    } else {
         debug_assert!(
             declares_property_change(decision),
             "{} changes a property, but the table of operations does not say so",

@@ -36,7 +36,6 @@ use crate::{
     access::{
         AuthenticatedCaller,
         approvals::{ChangeRequest, require_approval},
-        iam::has_iam_permissions,
         rights::{
             AccessProof, AccessRequest, AccessTarget, CheckedResource, NewKeyProperties,
             RequestDetail, permit, permitted_key, read_key_if_permitted,
@@ -493,14 +492,12 @@ pub fn create_key(
         // The key's tags are not stored yet, but they can determine whether the caller keeps
         // control of it.
         let mut details = vec![policy.bypass_detail()];
-        if has_iam_permissions(&mut reader)? {
-            details.extend(
-                request
-                    .details()
-                    .into_iter()
-                    .filter(|detail| detail.key == strongroom_policy::Key::ResourceTag),
-            );
-        }
+        details.extend(
+            request
+                .details()
+                .into_iter()
+                .filter(|detail| detail.key == strongroom_policy::Key::ResourceTag),
+        );
         let access_request = AccessRequest { details: &details, ..Operation::CreateKey.into() };
         // The key has no stored policy yet that could be evaluated.
         let key = Key { has_policy: false, ..key.clone() };
@@ -509,7 +506,7 @@ pub fn create_key(
         {
             return Ok(reader.refuse(event, refusal));
         }
-        if let Err(refusal) = policy.check_as_replacement(&mut reader, id, None)? {
+        if let Err(refusal) = policy.check_restrictions(id, None) {
             return Ok(reader.refuse(event, refusal));
         }
         reader.expect_absent(RowTable::KeyPolicies, RowId::key(id));

@@ -20,6 +20,7 @@ mod hold;
 pub mod journal;
 mod keys;
 pub mod kmip;
+pub mod migration;
 mod objects;
 pub mod recovery;
 mod references;
@@ -71,7 +72,7 @@ pub use access::entities::EntityView;
 pub use access::groups::{
     GroupName, GroupView, change_membership, create_group, delete_group, get_group, view_group,
 };
-pub use access::iam::{IamCall, iam_permissions, set_iam_permissions};
+pub use access::iam::IamCall;
 pub use access::identity_providers::{
     WebIdentity,
     changes::{
@@ -109,7 +110,6 @@ pub use access::sessions::{
     SignInApplicant, assume_role, get_session_token, parse_role_reference, session_user_id,
 };
 pub use access::simulate::{SimulatedAction, SimulationInput, simulate};
-pub use access::strict::{set_strict_permissions, strict_permissions};
 pub use access::teams::team_of_caller;
 pub use access::tokens::{
     CreateToken, CreatedToken, RevokeToken, TokenView, create_token, delete_expired_token,
@@ -119,7 +119,6 @@ pub use access::trust::{
     RoleSettings, RoleView, create_role, delete_role, get_role, revoke_sessions, update_role,
     view_role,
 };
-pub use access::unrecorded_detach::find_unrecorded_detach;
 pub use access::users::{
     AttachmentArns, PrincipalView, create_user, delete_user, get_user, revoke_user_sessions,
     set_certificate_login, tag_user, untag_user, view_user,
@@ -164,7 +163,7 @@ pub use cluster::log_copy::{
 };
 pub use cluster::maintenance::{
     RotatedKeyring, drop_epoch, record_administrative_action, record_console_login,
-    record_step_while_unsealed, rewrite_rows, rotate_barrier, upgrade_cluster,
+    record_step_while_unsealed, rewrite_rows, rotate_barrier,
 };
 pub use cluster::members::{
     DesiredMember, DesiredMemberList, MemberChange, change_members, remove_dead_member,

@@ -181,16 +181,12 @@ impl KeyReference {
 }
 
 /// Returns a number that changes whenever the referenced alias moves, and with each restore.
-/// Kubernetes plugins put it into their key ids. It is 30 bits of a hash with the highest bit set,
-/// or 0 while the cluster version is too old for every node to compute it.
+/// Kubernetes plugins put it into their key ids. It is 30 bits of a hash with the highest bit set.
 pub fn key_reference_generation(
     ctx: &DecisionContext<'_>,
     reference: &KeyReference,
 ) -> Result<u32, ReadError> {
     use sha2::{Digest as _, Sha256};
-    if ctx.cluster.version < ClusterInfo::VERSION_WITH_NAME_GENERATIONS {
-        return Ok(0);
-    }
     let mut hash = Sha256::new_with_prefix(ctx.cluster.history.as_bytes());
     if let Some(name) = reference.alias()
         && let Some(alias) = ReadSet::default().find::<Alias>(ctx.rows, name.row(ctx))?

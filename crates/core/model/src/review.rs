@@ -21,7 +21,6 @@ use crate::{
         AuthenticatedCaller,
         entities::{EntityView, permitted_group, permitted_policy, permitted_principal},
         groups::GroupName,
-        iam::has_iam_permissions,
         listing::KeyReadScope,
         policies::PolicyName,
         principals::PrincipalReference,
@@ -90,17 +89,6 @@ impl PolicyOrGroupSearch {
         name: &GroupName,
     ) -> ReadOutcome<Self> {
         let access_request = AccessRequest::new(Operation::ListGroupMembers, Action::IamGetGroup);
-        // `strongroom:GetGroup` alone reveals only the number of members, so the caller must also
-        // be able to list users.
-        if !has_iam_permissions(&mut DecisionReader::for_cluster(ctx))? {
-            let users = AccessRequest::new(access_request.operation, Action::IamListUsers);
-            or_return!(crate::access::iam::permit_iam(
-                &mut DecisionReader::for_caller(ctx, caller),
-                caller,
-                users,
-                crate::access::entities::IamEntity::All
-            )?);
-        }
         let found = permitted_group(
             &mut DecisionReader::for_caller(ctx, caller),
             caller,
@@ -236,17 +224,16 @@ impl<'a> KeyUserSearch<'a> {
         key: &KeyReference,
         actions: &[String],
     ) -> ReadOutcome<Self> {
-        // Require IAM permissions. Otherwise an existing policy with `strongroom:List*` would start
-        // to allow this search.
-        if !has_iam_permissions(&mut DecisionReader::for_cluster(ctx))? {
-            return Ok(Err(Refusal::SettingIsOff("iam")));
-        }
         // Resolve the key once, because an alias may move during the search.
         let id =
             match or_return!(KeyReadScope::new(ctx, caller, Operation::ListKeyUsers, Some(key))?) {
                 KeyReadScope::Only(id) => id,
                 KeyReadScope::All => or_return!(DecisionReader::for_cluster(ctx).resolve_key(key)?),
             };
+        or_return!(crate::migration::require_iam_released(
+            &mut DecisionReader::for_cluster(ctx),
+            caller
+        )?);
         if !actions.iter().all(|name| {
             Action::from_name(name)
                 .is_some_and(|action| action.resource() == ActionResourceType::Key)

@@ -81,7 +81,7 @@ impl Condition {
     /// Whether the condition is true for the request, in a statement with this effect.
     pub(crate) fn holds(&self, effect: Effect, scope: &EvaluationScope<'_>) -> bool {
         let ConditionOperator { negated, if_exists, quantifier, .. } = self.operator;
-        if self.key == Key::Claim && scope.values.is_withheld(&self.name, effect) {
+        if self.is_withheld(scope.values) {
             return effect == Effect::Deny;
         }
         if let ExpectedValues::Null(missing) = self.expected {
@@ -127,7 +127,7 @@ impl Condition {
     /// Whether the condition tests a claim that the identity provider withheld, and that could
     /// therefore have any value.
     pub(crate) fn is_withheld(&self, values: &dyn ConditionValues) -> bool {
-        self.key == Key::Claim && values.is_withheld(&self.name, Effect::Deny)
+        self.key == Key::Claim && values.is_withheld(&self.name)
     }
 
     /// Returns the expected strings or ARN patterns. Empty for other kinds of operator.

@@ -85,8 +85,6 @@ pub struct PolicyDocument {
     pub(crate) size: usize,
     /// Whether `${…}` denotes a policy variable in this document.
     pub(crate) has_variables: bool,
-    /// Whether lints treat the document's `iam` actions as effective.
-    pub(crate) has_iam: bool,
 }
 
 impl PolicyDocument {
@@ -105,17 +103,6 @@ impl PolicyDocument {
             PolicyKind::Key | PolicyKind::Bucket => PolicyLayer::Resource,
             PolicyKind::Trust => PolicyLayer::Trust,
         }
-    }
-
-    /// Returns the document as a cluster without IAM permissions interprets it, for lints and
-    /// refusals.
-    #[must_use]
-    pub fn without_iam(&self) -> Self {
-        let mut document = Self { has_iam: false, ..self.clone() };
-        for statement in &mut document.statements {
-            statement.actions = statement.actions.without_iam();
-        }
-        document
     }
 
     /// Returns the document's `Id` element.

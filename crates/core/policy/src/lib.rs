@@ -99,6 +99,7 @@ pub mod limits;
 mod lint;
 mod lockout;
 mod managed;
+mod migration;
 mod narrow;
 mod number;
 mod operator;
@@ -130,11 +131,11 @@ pub use keys::{ConditionValueType, Key};
 pub use lint::{
     ArnScope, AvoidableDenial, InventoryItem, InventoryKind, InventoryProbe, LintConcern,
     LintWarning, MISSING_ALIAS_SID_PART, NeverAppliesReason, PolicyValueChecks, RestrictionGap,
-    changed_by_iam_permissions, changed_by_strict_permissions, changed_by_upgrade, check_values,
-    find_deny_for_other_keys, find_refusal_reason, lint, lint_conditions_on_name,
+    check_values, find_deny_for_other_keys, find_refusal_reason, lint, lint_conditions_on_name,
 };
 pub use lockout::{KeyPolicyLockout, check_key_policy_lockout};
 pub use managed::{BuiltInPolicy, MANAGED, default_key_policy};
+pub use migration::{AccessGain, gains_from_extended_names, gains_from_iam_permissions};
 pub use narrow::{NarrowedStatement, SourceStatement};
 pub use principal::PolicyCaller;
 pub use providers::IneffectiveProviderName;

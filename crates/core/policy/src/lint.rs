@@ -5,22 +5,18 @@ mod avoidable;
 mod concern;
 mod forms;
 mod gaps;
-mod iam;
 mod matching;
 mod probe;
 pub(crate) mod reach;
-mod strict;
-mod upgrade;
+mod reused_names;
 mod web_identity;
 
 pub use avoidable::AvoidableDenial;
 pub use concern::{LintConcern, LintWarning, NeverAppliesReason, RestrictionGap};
 pub use gaps::{find_deny_for_other_keys, find_refusal_reason};
-pub use iam::{changed_by_iam_permissions, lint_conditions_on_name};
 pub use matching::{ArnScope, PolicyValueChecks, check_values};
 pub use probe::{InventoryItem, InventoryKind, InventoryProbe};
-pub use strict::changed_by_strict_permissions;
-pub use upgrade::changed_by_upgrade;
+pub use reused_names::lint_conditions_on_name;
 
 use crate::{
     actions::{Action, ActionSet},
@@ -53,7 +49,6 @@ pub fn lint(document: &PolicyDocument) -> Vec<LintWarning> {
         everything |=
             never.is_none() && allows_everything(statement) && !document.kind.is_resource_based();
         let concerns = lint_actions(statement)
-            .chain(iam::lint_ineffective_iam_action(document, statement))
             .chain(statement.conditions.iter().flat_map(|it| lint_condition(statement, it)))
             .chain(lint_variables(statement))
             .chain(lint_broad_allow(document, statement))

@@ -84,15 +84,7 @@ impl PolicyDocument {
         let actions =
             statements.iter().fold(ActionSet::default(), |all, one| all.union(one.actions));
         let id = id.map(Into::into);
-        Ok(Self {
-            kind,
-            id,
-            statements: statements.into(),
-            actions,
-            size,
-            has_variables,
-            has_iam: true,
-        })
+        Ok(Self { kind, id, statements: statements.into(), actions, size, has_variables })
     }
 }
 

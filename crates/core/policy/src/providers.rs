@@ -1,7 +1,7 @@
 //! How trust policies name identity providers and their claims (ADR 0092).
 //!
-//! A provider's name is its URL without `https://` and without a trailing slash. With *extended
-//! names*, policies can also write that slash, as in AWS, and nested claims with dots.
+//! A provider's name is its URL without `https://` and without a trailing slash. If the URL has
+//! that slash, policies can also write it, as in AWS.
 
 use std::fmt;
 
@@ -13,8 +13,8 @@ use crate::{
     text::PolicyPattern,
 };
 
-/// A provider or claim name in a trust policy that has no effect with the provider's current
-/// settings.
+/// A provider or claim name in a trust policy that has no effect, because it has a final slash that
+/// the provider's URL lacks.
 #[derive(Clone, Debug)]
 pub struct IneffectiveProviderName {
     /// The index of the statement.
@@ -26,34 +26,15 @@ pub struct IneffectiveProviderName {
     effect: Effect,
     /// The identity provider's name or claim key, as the trust policy writes it.
     name: String,
-    /// Why the provider or claim name in the trust policy has no effect.
-    cause: IneffectiveNameCause,
-}
-
-/// Why a trust policy's name for an identity provider, or for one of its claims, has no effect.
-#[derive(Clone, Copy, Debug, PartialEq)]
-enum IneffectiveNameCause {
-    SlashIsOff,
-    IssuerHasNoSlash,
-    NestingIsOff,
-    GroupsCanBeWithheld,
 }
 
 impl fmt::Display for IneffectiveProviderName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const SWITCH: &str = "until the provider is put with `--extended-names on`";
         let Self { statement, effect, name, .. } = self;
-        write!(f, "Statement[{statement}]: in this `{effect:?}`, `{name}` ")?;
-        match self.cause {
-            IneffectiveNameCause::SlashIsOff => write!(f, "means nothing {SWITCH}"),
-            IneffectiveNameCause::IssuerHasNoSlash => {
-                write!(f, "means nothing: the provider's URL has no final slash")
-            }
-            IneffectiveNameCause::GroupsCanBeWithheld => {
-                write!(f, "lets in people whose groups the token leaves out, {SWITCH}")
-            }
-            IneffectiveNameCause::NestingIsOff => write!(f, "can't be a nested claim {SWITCH}"),
-        }
+        write!(
+            f,
+            "Statement[{statement}]: in this `{effect:?}`, `{name}` means nothing: the provider's URL has no final slash"
+        )
     }
 }
 
@@ -62,6 +43,11 @@ pub(crate) fn claim_of<'a>(provider: &str, name: &'a str) -> Option<&'a str> {
     let (issuer, rest) = name.split_at_checked(provider.len())?;
     let rest = rest.strip_prefix('/').unwrap_or(rest);
     rest.strip_prefix(':').filter(|_| issuer.eq_ignore_ascii_case(provider))
+}
+
+/// Returns the name of the identity provider with the URL `issuer`.
+pub(crate) fn provider_name(issuer: &str) -> &str {
+    strip_trailing_slash(issuer.trim_start_matches("https://"))
 }
 
 /// Returns an identity provider's name without the trailing slash that a trust policy may write.
@@ -77,7 +63,7 @@ impl Statement {
 
     /// Returns the names of the identity providers among the statement's principals, keeping any
     /// trailing slash.
-    fn providers_as_written(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn providers_as_written(&self) -> impl Iterator<Item = &str> {
         self.principals.iter().flat_map(|who| &who.list).filter_map(|principal| match principal {
             PrincipalPattern::Provider(text) => {
                 Some(text.split_once(":oidc-provider/").map_or(&**text, |(_, name)| name))
@@ -133,50 +119,28 @@ impl PolicyDocument {
 
     /// Returns the document's references to the provider with the URL `issuer` that have no effect.
     #[must_use]
-    pub fn ineffective_provider_names(
-        &self,
-        issuer: &str,
-        has_extended_names: bool,
-    ) -> Vec<IneffectiveProviderName> {
-        let provider = strip_trailing_slash(issuer.trim_start_matches("https://"));
-        let slash = match issuer.ends_with('/') {
-            true => (!has_extended_names).then_some(IneffectiveNameCause::SlashIsOff),
-            false => Some(IneffectiveNameCause::IssuerHasNoSlash),
-        };
-
+    pub fn ineffective_provider_names(&self, issuer: &str) -> Vec<IneffectiveProviderName> {
+        if issuer.ends_with('/') {
+            return Vec::new();
+        }
+        let provider = provider_name(issuer);
         let mut ignored = Vec::new();
         for (index, statement) in self.statements.iter().enumerate() {
-            let mut add = |name: &str, cause, is_gap| {
-                let effect = statement.effect;
-                ignored.push(IneffectiveProviderName {
-                    statement: index,
-                    is_gap,
-                    effect,
-                    name: name.to_owned(),
-                    cause,
-                });
+            let mut add = |name: &str, is_gap| {
+                let (effect, name) = (statement.effect, name.to_owned());
+                ignored.push(IneffectiveProviderName { statement: index, is_gap, effect, name });
             };
             let with_slash = statement
                 .providers_as_written()
                 .find(|name| name.strip_suffix('/') == Some(provider));
-            if let Some((name, cause)) = with_slash.zip(slash) {
-                add(name, cause, false);
+            if let Some(name) = with_slash {
+                add(name, false);
                 continue;
             }
             let is_named = statement.providers().any(|name| name == provider);
             for key in statement.claim_keys() {
-                let Some(claim) = claim_of(provider, key) else { continue };
-                if let Some(cause) = slash.filter(|_| key[provider.len()..].starts_with('/')) {
-                    add(key, cause, is_named && statement.is_widened_without(key));
-                } else if !has_extended_names && strongroom_base::fields::can_be_nested_claim(claim)
-                {
-                    add(key, IneffectiveNameCause::NestingIsOff, false);
-                } else if !has_extended_names
-                    && claim == "groups"
-                    && statement.effect == Effect::Allow
-                    && statement.is_widened_without(key)
-                {
-                    add(key, IneffectiveNameCause::GroupsCanBeWithheld, false);
+                if claim_of(provider, key).is_some() && key[provider.len()..].starts_with('/') {
+                    add(key, is_named && statement.is_widened_without(key));
                 }
             }
         }

@@ -29,9 +29,6 @@ impl Team {
     pub const ROOT: &str = "/teams/";
     /// The key of the tag that says which team owns a key.
     pub const TAG: &str = "team";
-    /// The key of the tag with which a team's policy reserves the team's prefixes of names and
-    /// aliases.
-    pub const RESERVED_TAG: &str = "reserves-prefix";
     /// The rule for valid team names, as messages show it.
     pub const FORM: &str = "1 to 32 of a-z 0-9 _, and neither aws nor strongroom";
 

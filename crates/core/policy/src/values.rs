@@ -28,8 +28,8 @@ pub trait ConditionValues {
     );
 
     /// Whether the caller has the claim with this condition key, but its token does not show the
-    /// values. If this returns false, a statement with `effect` treats such a claim as missing.
-    fn is_withheld(&self, _claim: &str, _effect: crate::Effect) -> bool {
+    /// values.
+    fn is_withheld(&self, _claim: &str) -> bool {
         false
     }
 

@@ -30,7 +30,7 @@ use crate::{
 const SIGNATURE_BYTES: usize = 64;
 
 /// The newest cluster version whose effects this program knows.
-pub const CLUSTER_VERSION_MAX: u32 = 24;
+pub const CLUSTER_VERSION_MAX: u32 = 25;
 
 /// Applies the command of the committed Raft log entry at `index`, provided that `proposers`
 /// accepts its origin.

@@ -7,11 +7,11 @@
 
 mod call;
 mod cause;
-pub mod legacy;
 mod operation;
 mod property;
 mod reason;
 mod role;
+pub mod stored_text;
 mod table;
 
 pub use call::{CallEffect, CallRouting, CallSpec, all_calls, find_call};
@@ -90,32 +90,6 @@ impl SideEffect {
     #[must_use]
     pub fn of_operation(operation: Option<Operation>) -> &'static [Self] {
         operation.map_or(&[Self::Change], Operation::side_effects)
-    }
-}
-
-/// How an audit feed names and classifies operations.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum EventNames {
-    /// Uses the names that AWS would, such as `AttachUserPolicy` from `iam.amazonaws.com`.
-    Aws,
-    /// Uses the names of the operations table. Every event comes from `kms.amazonaws.com`, and only
-    /// key operations count as read-only.
-    Strongroom,
-}
-
-impl EventNames {
-    /// Returns the name used in requests and stored rows.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Aws => "aws",
-            Self::Strongroom => "strongroom",
-        }
-    }
-
-    #[must_use]
-    pub fn from_name(name: &str) -> Option<Self> {
-        [Self::Aws, Self::Strongroom].into_iter().find(|names| names.name() == name)
     }
 }
 

@@ -126,6 +126,7 @@ named! {
         MaintenanceWindow = 71: "maintenance window",
         SealedAll = 72: "all nodes sealed",
         AcceptedRisk = 73: "accepted risk",
+        HeldByMigration = 74: "held back by the migration",
     }
 }
 

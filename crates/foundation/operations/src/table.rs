@@ -621,12 +621,12 @@ operations! {
     // lost does no harm.
     GetSessionToken = 313: Administration, Sts, [Credential],
         roles(NO_ROLE), any_node("Access/GetSessionToken", Uses);
-    /// Sets whether a parameter that implies a second action needs an `Allow` for that action.
+    /// Turned strict permissions on or off, up to release 0.12.0. Stored events have it.
     SetStrictPermissions = 314: Administration, Kms, [Change],
-        second_person(ADMINISTRATOR), any_node("Policies/SetStrictPermissions", Changes);
-    /// Returns whether strict permissions are turned on.
+        roles(NO_ROLE), NO_CALL;
+    /// Returned whether strict permissions were on, up to release 0.12.0. Stored events have it.
     GetStrictPermissions = 315: Administration, Kms, [],
-        roles(READERS), any_node("Policies/GetStrictPermissions", Reads);
+        roles(NO_ROLE), NO_CALL;
 
     /// Forms the cluster and generates its root key.
     Init = 320: Ceremony, Kms, [Change],
@@ -696,10 +696,9 @@ operations! {
     CancelCeremony = 341: Ceremony, Kms, [Upkeep],
         SHARES, one_node("Seal/CancelCeremony");
 
-    /// Turns IAM permissions on or off: whether policies control access to individual users, roles,
-    /// groups and policies.
+    /// Turned IAM permissions on or off, up to release 0.12.0. Stored events have it.
     SetIamPermissions = 352: Administration, Kms, [Change],
-        second_person(ADMINISTRATOR), any_node("Iam/SetIamPermissions", Changes);
+        roles(NO_ROLE), NO_CALL;
     /// Creates a policy whose name is free.
     CreatePolicy = 353: Administration, Iam, [Change],
         second_person(ADMINISTRATOR), any_node("Iam/CreatePolicy", Changes);
@@ -734,7 +733,7 @@ operations! {
     /// Lists the grants whose grantee is a user or role.
     ListPrincipalGrants = 364: Administration, Kms, [],
         roles(READERS), any_node("Iam/ListPrincipalGrants", Reads);
-    /// Lists the users and roles that can use a key. Needs IAM permissions.
+    /// Lists the users and roles that can use a key.
     ListKeyUsers = 365: Administration, Kms, [],
         roles(READERS), any_node("Iam/ListKeyUsers", Reads);
     /// Returns an access key without its secret.
@@ -792,6 +791,13 @@ operations! {
     /// Replaces all secrets of the cluster in a backup, after a compromise.
     ReplaceSecrets = 382: Ceremony, Kms, [Change],
         SHARES, NO_CALL;
+
+    /// Lists what the migration of an upgraded cluster holds back.
+    ListHeldChanges = 383: Administration, Kms, [],
+        roles(READERS), any_node("Cluster/ListHeldChanges", Reads);
+    /// Accepts what the migration holds back.
+    AcceptMigration = 384: Administration, Kms, [Change],
+        second_person(ADMINISTRATOR), any_node("Cluster/AcceptMigration", Changes);
 }
 
 /// The calls that are not recorded in the audit log.

@@ -26,7 +26,7 @@ pub trait Rpc: Message + AnyMessage + Clone {
 
 /// The response to a change that may have had nothing to do.
 pub trait ChangeResponse {
-    /// Whether the requested state already existed. Nodes before version 0.11.0 never report that.
+    /// Whether the requested state already existed.
     fn is_unchanged(&self) -> bool;
 }
 

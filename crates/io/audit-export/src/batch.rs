@@ -222,17 +222,8 @@ mod tests {
 
     fn packed(format: ExportFormat, framing: RecordFraming) -> String {
         let [cluster, partition, region, account] = ["c", "aws", "local", "1"].map(str::to_owned);
-        let mut batch = ExportBatch::new(
-            format,
-            framing,
-            ExportSource {
-                cluster,
-                partition,
-                region,
-                account,
-                event_names: strongroom_operations::EventNames::Aws,
-            },
-        );
+        let mut batch =
+            ExportBatch::new(format, framing, ExportSource { cluster, partition, region, account });
         let encryption_context = [("for".to_owned(), TEXT.to_owned())].into();
         let event = Event {
             committed_ms: 1_050,

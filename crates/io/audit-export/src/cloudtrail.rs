@@ -198,7 +198,7 @@ pub(crate) fn to_cloudtrail_record<'a>(
         },
         request: non_empty(&event.request_id).unwrap_or(&event.attempt_id),
         id: record_id(event, single),
-        read_only: is_read_only(source, event),
+        read_only: is_read_only(event),
         resources: source.key_arns(event, single).into_iter().map(resource).collect(),
         management_event: true,
         recipient_account_id: account,

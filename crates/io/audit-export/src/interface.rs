@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 use strongroom_compat_check::{Item, json::JsonFields};
-use strongroom_operations::{EventNames, Operation};
+use strongroom_operations::Operation;
 use strongroom_wire::{
     events::SingleOperation,
     v1::{Event, EventItem},
@@ -52,41 +52,35 @@ fn cases(operation: Operation) -> [(&'static str, Event); 5] {
 fn records_of_feeds_are_as_recorded() {
     let mut items = Vec::new();
     let mut fields = JsonFields::default();
-    for event_names in [EventNames::Aws, EventNames::Strongroom] {
-        let [cluster, partition, region, account] = ["c", "aws", "local", "1"].map(str::to_owned);
-        let source = ExportSource { cluster, partition, region, account, event_names };
-        for operation in Operation::ALL {
-            let mut item = Item::new(format!("names {}: {operation}", event_names.name()));
-            let mut usual = None;
-            for (case, event) in cases(*operation) {
-                let (single, asked) =
-                    (SingleOperation::from_whole_event(&event), crate::parse_request(&event));
-                let trail =
-                    json!(cloudtrail::to_cloudtrail_record(&source, &event, single, &asked));
-                let ocsf = ocsf::to_ocsf_record(&source, &event, single, &asked);
-                let values = [
-                    &trail["eventName"],
-                    &trail["eventSource"],
-                    &trail["readOnly"],
-                    &ocsf["api"]["operation"],
-                    &ocsf["activity_id"],
-                ];
-                let values = values.map(|value| value.to_string().replace('"', "")).join(" ");
-                match &usual {
-                    None => item = item.with(usual.insert(values).as_str()),
-                    Some(usual) if *usual != values => {
-                        item = item.with(format!("{case}: {values}"))
-                    }
-                    Some(_) => {}
-                }
-                if event_names == EventNames::Aws {
-                    fields.add("json", &json!(JsonEvent::from(&event)));
-                    fields.add("cloudtrail", &trail);
-                    fields.add("ocsf", &ocsf);
-                }
+    let [cluster, partition, region, account] = ["c", "aws", "local", "1"].map(str::to_owned);
+    let source = ExportSource { cluster, partition, region, account };
+    for operation in Operation::ALL {
+        let mut item = Item::new(format!("names aws: {operation}"));
+        let mut usual = None;
+        for (case, event) in cases(*operation) {
+            let (single, asked) =
+                (SingleOperation::from_whole_event(&event), crate::parse_request(&event));
+            let trail = json!(cloudtrail::to_cloudtrail_record(&source, &event, single, &asked));
+            let ocsf = ocsf::to_ocsf_record(&source, &event, single, &asked);
+            let values = [
+                &trail["eventName"],
+                &trail["eventSource"],
+                &trail["readOnly"],
+                &ocsf["api"]["operation"],
+                &ocsf["activity_id"],
+            ];
+            let values = values.map(|value| value.to_string().replace('"', "")).join(" ");
+            match &usual {
+                None => item = item.with(usual.insert(values).as_str()),
+                Some(usual) if *usual != values => item = item.with(format!("{case}: {values}")),
+                Some(_) => {}
             }
-            items.push(item);
+
+            fields.add("json", &json!(JsonEvent::from(&event)));
+            fields.add("cloudtrail", &trail);
+            fields.add("ocsf", &ocsf);
         }
+        items.push(item);
     }
     strongroom_compat_check::hold("feeds", "", items.into_iter().chain(fields.into_items()));
 }

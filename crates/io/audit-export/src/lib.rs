@@ -15,7 +15,7 @@ mod ocsf;
 use std::str::FromStr;
 
 use jiff::Timestamp;
-use strongroom_operations::{AuditEventKind, CallEffect, EventNames, Operation};
+use strongroom_operations::{AuditEventKind, CallEffect, Operation};
 use strongroom_wire::{
     events::{SingleOperation, single_operation_name},
     v1::Event,
@@ -61,8 +61,6 @@ pub struct ExportSource {
     pub region: String,
     /// The account id in the cluster's ARNs.
     pub account: String,
-    /// How operations are named and classified in the CloudTrail and OCSF formats.
-    pub event_names: EventNames,
 }
 
 impl ExportSource {
@@ -89,10 +87,7 @@ fn commit_time(event: &Event) -> Timestamp {
 }
 
 /// Returns whether the event's operation changes nothing, whatever its outcome was.
-fn is_read_only(source: &ExportSource, event: &Event) -> bool {
-    if source.event_names == EventNames::Strongroom {
-        return event.kind == AuditEventKind::Use.name();
-    }
+fn is_read_only(event: &Event) -> bool {
     Operation::from_name(&event.operation).is_some_and(|operation| {
         operation.kind() == AuditEventKind::Use
             || operation

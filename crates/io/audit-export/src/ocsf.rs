@@ -12,9 +12,9 @@ use crate::{ExportSource, is_read_only, non_empty, operation_name, record_id};
 const API_ACTIVITY_CLASS_UID: u32 = 6003;
 
 /// Returns the OCSF activity id and name for an event.
-fn activity(source: &ExportSource, event: &Event) -> (u32, &'static str) {
+fn activity(event: &Event) -> (u32, &'static str) {
     let begins = |words: &[&str]| words.iter().any(|word| event.operation.starts_with(word));
-    if (is_read_only(source, event) && event.kind != "administration")
+    if (is_read_only(event) && event.kind != "administration")
         || begins(&["Get", "List", "Describe"])
     {
         (2, "Read")
@@ -36,8 +36,7 @@ pub(crate) fn to_ocsf_record(
     single: SingleOperation<'_>,
     request_json: &Value,
 ) -> Value {
-    let ((activity, activity_name), is_refused) =
-        (activity(source, event), !single.reason.is_empty());
+    let ((activity, activity_name), is_refused) = (activity(event), !single.reason.is_empty());
     let actor = match non_empty(&event.principal_id) {
         Some(id) => json!({ "user": { "uid": id, "name": event.principal_name } }),
         None => json!({ "app_name": "Strongroom" }),

@@ -15,6 +15,7 @@ mod iam;
 mod keys;
 mod kmip;
 mod markers;
+mod migration;
 mod objects;
 mod overview;
 mod policies;

@@ -54,7 +54,7 @@ pub(crate) fn keyring_warning(core: &NodeCore) -> Option<&'static str> {
     if records.last_rekey() == Some(LastRekey::KeptKeys) {
         return Some(
             "the last rekey kept the barrier key, so the earlier shares and an old backup open new \
-             data: once all nodes run 0.12.0 or later, run `strongroom cluster rotate-barrier`",
+             data: drop unneeded epochs (`strongroom cluster epochs`), and run `strongroom cluster rotate-barrier`",
         );
     }
     core.lifecycle.secrets()?.is_keyring_full().then_some(

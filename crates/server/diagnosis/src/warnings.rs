@@ -98,6 +98,9 @@ pub fn collect(core: &NodeCore) -> Vec<OperatorWarning> {
     if let Some(message) = crate::rekey::keyring_warning(core) {
         warn(Kind::Keyring, message.to_owned());
     }
+    if let Some(message) = strongroom_node::cluster::leadership::upgrade_halt(core) {
+        warn(Kind::ClusterVersion, message);
+    }
     for (kind, message) in strongroom_node::seal::custody::warnings(core) {
         warn(kind, message);
     }
@@ -220,7 +223,7 @@ fn continuous_backup_warning(progress: &BackupProgress) -> Option<String> {
 
 /// Returns the conditions that cause a warning for as long as they hold: the kind, whether it holds
 /// now, and the message.
-fn warning_conditions(core: &NodeCore) -> [(Kind, bool, &'static str); 15] {
+fn warning_conditions(core: &NodeCore) -> [(Kind, bool, &'static str); 16] {
     let (backups, audit) = (core.monitoring.sample().backups, core.monitoring.sample().audit);
     [
         (
@@ -228,6 +231,14 @@ fn warning_conditions(core: &NodeCore) -> [(Kind, bool, &'static str); 15] {
             core.commit.journal.is_exceeded(),
             "somebody has used up their share of the journal, so their changes are only counted: see \
              `strongroom changes --since 1h`",
+        ),
+        (
+            Kind::Migration,
+            core.lifecycle
+                .serving_cluster()
+                .is_ok_and(|cluster| cluster.migration.holds_anything()),
+            "the upgrade would give more access or change a feed's event names, so those parts are held \
+             back: an administrator must run `strongroom cluster migration`",
         ),
         (
             Kind::Traces,

@@ -3,8 +3,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use strongroom_model::{self as model, ClusterInfo};
-use strongroom_node::{commit::internal_transactions, core::NodeCore, secrets::records};
+use strongroom_model::{self as model};
+use strongroom_node::{commit::internal_transactions, core::NodeCore};
 
 /// Interval between transactions that record the use of access keys.
 const WRITE_INTERVAL: Duration = Duration::from_secs(5);
@@ -15,11 +15,9 @@ pub async fn run(core: Arc<NodeCore>) {
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
-        let version = records::read_plain_records(&core.replica.state)
-            .map_or(0, |records| records.cluster.version);
         let Ok(secrets) = core.lifecycle.serving_secrets() else { continue };
         let used = core.commit.access_key_uses.take_batch();
-        if used.is_empty() || version < ClusterInfo::VERSION_WITH_APPROVALS || core.is_draining() {
+        if used.is_empty() || core.is_draining() {
             continue;
         }
         let decide = |ctx: &model::DecisionContext<'_>| model::record_access_key_uses(ctx, &used);

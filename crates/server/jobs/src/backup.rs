@@ -26,7 +26,6 @@ mod store;
 pub mod trial;
 
 use strongroom_base::SealEpoch;
-use strongroom_model::ClusterInfo;
 use strongroom_node::{core::NodeCore, secrets::records};
 
 pub use comparison::find_restore_drill_problem;
@@ -43,7 +42,7 @@ pub use strongroom_backup_format::REPLACED_SECRETS_WARNING;
 /// Returns the current seal epoch if a rekey created it, which means that earlier backups need
 /// other shares.
 ///
-/// Also returns `None` while the state can't tell which shares open a backup, and if the cluster
+/// Also returns `None` if the cluster
 /// has been restored since the rekey, because the restore proves that a backup of this epoch
 /// exists.
 #[must_use]
@@ -51,7 +50,6 @@ pub fn seal_epoch_of_last_rekey(core: &NodeCore) -> Option<SealEpoch> {
     let records = records::read_plain_records(&core.replica.state).ok()?;
     records.last_rekey()?;
     let records::PlainRecords { cluster, seal, revisions, .. } = records;
-    let is_recorded = cluster.version >= ClusterInfo::VERSION_WITH_WARNINGS;
     let was_restored = cluster.history_of_row(revisions.seal_config) != cluster.history;
-    (is_recorded && !was_restored).then_some(seal.seal_epoch)
+    (!was_restored).then_some(seal.seal_epoch)
 }

@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::ensure;
 use strongroom_base::{CertificateId, limits};
-use strongroom_model::{self as model, CallerCertificate, ClusterInfo, RowTable};
+use strongroom_model::{self as model, CallerCertificate, RowTable};
 use strongroom_node::{commit::internal_transactions, core::NodeCore, monitoring::warnings::Kind};
 use strongroom_state::{TablesError, TransactionVerdict};
 
@@ -24,18 +24,9 @@ const CERTIFICATES_PER_TRANSACTION: usize = 100;
 /// leader. Never returns.
 pub async fn run(core: Arc<NodeCore>) {
     let mut pruned = Instant::now();
-    let mut version = None;
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let Ok(current_version) = core.lifecycle.serving_cluster().map(|cluster| cluster.version)
-        else {
-            continue;
-        };
-        // A newer cluster version may store more about each certificate.
-        if version.replace(current_version).is_some_and(|before| before != current_version) {
-            core.replica.certificates.forget_recorded_uses();
-        }
-        if current_version < ClusterInfo::VERSION_WITH_REVOCATIONS || core.is_draining() {
+        if core.lifecycle.serving_cluster().is_err() || core.is_draining() {
             continue;
         }
         let done = if pruned.elapsed() > PRUNE_INTERVAL

@@ -40,6 +40,9 @@ pub struct ClusterParts {
     pub setup: setup::OwnSetup,
     /// The cooldown that starts when this node hands over leadership because it is unfit.
     pub(crate) leader_cooldown: parking_lot::Mutex<Option<leadership::LeaderCooldown>>,
+    /// Why the upgrade was halted when this node last tried to serve. Read it with
+    /// [`leadership::upgrade_halt`].
+    pub(crate) upgrade_halt: parking_lot::Mutex<Option<String>>,
 }
 
 impl ClusterParts {
@@ -49,7 +52,7 @@ impl ClusterParts {
         members: MemberListTracker,
         reports: Arc<MemberReports>,
     ) -> Self {
-        let (time_lead, setup, leader_cooldown) = Default::default();
+        let (time_lead, setup, leader_cooldown, upgrade_halt) = Default::default();
         Self {
             peers: raft.peers(),
             raft,
@@ -59,6 +62,7 @@ impl ClusterParts {
             time_lead,
             setup,
             leader_cooldown,
+            upgrade_halt,
         }
     }
 

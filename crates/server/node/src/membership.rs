@@ -5,9 +5,9 @@ pub mod form;
 pub mod installation;
 pub mod join;
 pub mod members;
+pub mod migration;
 pub mod recover;
 pub mod restore;
-pub mod versions;
 
 /// The parts of a node's membership layer: the restores and certificate renewals in progress.
 #[derive(Default)]

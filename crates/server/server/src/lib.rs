@@ -6,7 +6,6 @@
 pub mod commands;
 mod connections;
 mod emulated;
-mod log_filter;
 mod monitor;
 mod parts;
 mod peer_service;
@@ -36,7 +35,7 @@ use strongroom_node::{
     config::Config,
     core::NodeCore,
     fatal::{EXIT_CLEAN, EXIT_START},
-    membership::{certificates, form, installation, join, members, versions},
+    membership::{certificates, form, installation, join, members, migration},
     monitoring::speed,
     open,
     replica::{key_index, parsed_keys},
@@ -68,11 +67,7 @@ pub struct RunningNode {
 /// Runs a node until the process is told to stop. Returns the exit code.
 #[must_use]
 fn run_blocking(config: Config) -> i32 {
-    let level = log_filter::expand_log_filter(&config.log.level);
-    let _flush = logging::install(
-        logging::LogSettings { level: &level, ..config.log.output_options() },
-        None,
-    );
+    let _flush = logging::install(config.log.output_options(), None);
     if let Some(warning) = strongroom_base::planted_warning() {
         tracing::error!("{warning}");
     }
@@ -228,7 +223,7 @@ fn spawn_background_tasks(node: &Arc<RunningNode>, certificates: Arc<strongroom_
     node.spawn(leadership::watch(Arc::clone(core)));
     node.spawn(leader_share::run(Arc::clone(core), node.call_layer.clone()));
     node.spawn(form::bind_absent(Arc::clone(core)));
-    node.spawn(versions::run(Arc::clone(core)));
+    node.spawn(migration::run(Arc::clone(core)));
     node.spawn(unseal::complete_unseals_when_verifying(Arc::clone(core)));
     node.spawn(cluster_seal::run(Arc::clone(core)));
     node.spawn(unattended::run(Arc::clone(core)));

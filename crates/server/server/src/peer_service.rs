@@ -216,7 +216,7 @@ impl Node for PeerService {
             clock_ms: core.clock.now().0,
             applied_index: core.cluster.raft.applied().0,
             initialised: core.cluster.raft.is_initialised(),
-            verified: core.lifecycle.verification().is_complete(),
+            verified: leadership::is_verified(core),
             wants_to_lead: leadership::wants_to_lead(core),
             fitness: Some(leadership::own_fitness(core)),
             setup: core.cluster.setup.latest().as_deref().cloned(),

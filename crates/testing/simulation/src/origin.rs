@@ -88,6 +88,7 @@ impl Origin {
             earlier: Vec::new(),
             sealed_ms: 0,
             skipped_aws_event_names: false,
+            migration: None,
             journal_since_ms: 0,
             renewal: None,
             exposed_ca_ids: Vec::new(),

@@ -46,6 +46,12 @@ pub use import::import;
 pub use reader::ReleaseProtocol;
 pub use shell::{CliRunner, INPUT, Printed};
 
+/// The fields of responses and of JSON output that fixtures have recorded, and that a later release
+/// removed on purpose. The changelog has each of them.
+const REMOVED_FIELDS: [&str; 3] = ["event_names", "extended_names", "reserves_prefix"];
+/// The calls that fixtures have recorded, and that a later release removed on purpose.
+const REMOVED_CALLS: [&str; 1] = ["strongroom.v1.Policies/GetStrictPermissions"];
+
 /// The size of the plaintext in `envelope.sre`, which is more than one of the command line's
 /// chunks.
 const ENVELOPE_TEXT_BYTES: usize = 530_000;

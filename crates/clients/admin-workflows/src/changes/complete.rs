@@ -427,6 +427,9 @@ async fn complete_cluster_change<C: Calls>(
             };
             calls.call(request).await?;
         }
+        Operation::AcceptMigration => {
+            calls.call(crate::v1::AcceptMigrationRequest { code: parts.text("code") }).await?;
+        }
         Operation::AcceptRisk => {
             let request = crate::v1::AcceptRiskRequest {
                 risk_id: parts.text("risk_id"),

@@ -299,7 +299,7 @@ impl<'a> PropertyGoal<'a> {
                 manual("can't be undone: change the policies and feeds that were accepted")
             }
             (P::HeldByMigration, None) => {
-                manual("`strongroom status` says how to accept what is held back")
+                manual("`strongroom cluster migration` shows what is held back")
             }
             (P::AuditRetention, None) => {
                 review("audit retention set --keep-all", &[], REASON_CHANGES_SETTING)

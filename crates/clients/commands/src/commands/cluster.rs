@@ -18,6 +18,7 @@ use crate::{
         EXIT_SUCCESS,
         certificate_authority::{self, CaCommand},
         members,
+        migration::{self, MigrationArgs},
     },
     connect::CommandSession,
     names,
@@ -86,6 +87,8 @@ pub(crate) enum ClusterCommand {
     /// Manage the cluster's own CA, which issues the certificates of its nodes
     #[command(subcommand)]
     Ca(CaCommand),
+    /// List what the migration of an upgraded cluster holds back, or accept that list
+    Migration(MigrationArgs),
     /// Start a new barrier and audit epoch: new data is encrypted under new keys
     RotateBarrier,
     /// List the epochs, and how much data is still encrypted under each
@@ -144,6 +147,7 @@ pub(crate) async fn run(command: ClusterCommand, session: CommandSession) -> any
         ClusterCommand::Remove { node_id, accept_loss_of_quorum } => {
             members::remove_member(&session, node_id, accept_loss_of_quorum).await?;
         }
+        ClusterCommand::Migration(args) => migration::run(args, &session).await?,
         ClusterCommand::RotateBarrier => rotate_barrier(&session).await?,
         ClusterCommand::Epochs => list_keyring_epochs(&session).await?,
         ClusterCommand::DropEpoch { kind, epoch, discard_archived } => {

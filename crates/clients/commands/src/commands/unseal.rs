@@ -93,7 +93,13 @@ pub(crate) async fn unseal(args: UnsealArgs, session: CommandSession) -> anyhow:
         );
     }
     let are_unsealed = statuses.iter().all(|(_, it)| it.as_ref().is_ok_and(is_unsealed));
-    let fails = args.require_all && code == EXIT_SUCCESS && !(are_unsealed && is_complete);
+    let answered = statuses.iter().filter_map(|(_, status)| status.as_ref().ok());
+    let halted = Vec::from_iter(answered.filter(|status| !status.upgrade_halt.is_empty()));
+    for status in &halted {
+        eprintln!("error: {} does not serve: {}", status.node_name, status.upgrade_halt);
+    }
+    let is_short = !halted.is_empty() || (args.require_all && !(are_unsealed && is_complete));
+    let fails = is_short && code == EXIT_SUCCESS;
     Ok(if fails { status::EXIT_NOT_UNSEALED } else { code })
 }
 
@@ -126,7 +132,7 @@ async fn wait_while_verifying(
     deadline: Instant,
 ) -> NodeSealResult<'_> {
     let (node, mut status) = node_result;
-    while matches!(&status, Ok(current) if current.state() == NodeState::Verifying)
+    while matches!(&status, Ok(current) if current.state() == NodeState::Verifying && current.upgrade_halt.is_empty())
         && Instant::now() < deadline
     {
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -97,7 +97,7 @@ pub fn add_access_key(
             active: true,
             lock_out_count: user.lock_out_count,
             created: ctx.node_time,
-            sole_holder: is_own_user && caller.stays_sole_holder(ctx.cluster),
+            sole_holder: is_own_user && caller.sole_holder,
         },
     );
     Ok(writer.allow(event.parameter(ACCESS_KEY_PARAMETER, key.id.as_str()), key))

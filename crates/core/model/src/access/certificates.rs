@@ -24,7 +24,7 @@ use crate::{
     events::EventDraft,
     rows::{
         CallerCertificate,
-        cluster::{ClusterInfo, RecordError},
+        cluster::RecordError,
         read::ReadError,
         tables::{RowId, RowTable},
     },
@@ -63,10 +63,8 @@ impl RevokedCertificates {
 
     /// Adds the revocation list to the read set of a caller who uses a certificate, so that a later
     /// revocation supersedes every decision for that caller.
-    pub fn add_to_read_set(&self, cluster: &ClusterInfo, caller: &mut AuthenticatedCaller) {
-        if cluster.version >= ClusterInfo::VERSION_WITH_REVOCATIONS
-            && !planted(PlantedBug::CertificatesNotCompared)
-        {
+    pub fn add_to_read_set(&self, caller: &mut AuthenticatedCaller) {
+        if !planted(PlantedBug::CertificatesNotCompared) {
             caller.reads.expect_plain(PlainName::RevokedCertificates, self.revision);
         }
     }
@@ -74,16 +72,6 @@ impl RevokedCertificates {
 
 fn client_certificate_row_id(id: CertificateId) -> RowId {
     RowId::from_slice(&id.0.to_be_bytes()).expect("8 bytes are a row id")
-}
-
-/// Returns a copy of `certificate` without the fields that members of the current cluster version
-/// might not be able to read.
-fn for_cluster_version(
-    ctx: &DecisionContext<'_>,
-    certificate: &CallerCertificate,
-) -> CallerCertificate {
-    let has_issuers = ctx.cluster.version >= ClusterInfo::VERSION_WITH_CHECKLIST;
-    CallerCertificate { issuer: certificate.issuer.filter(|_| has_issuers), ..certificate.clone() }
 }
 
 /// Returns the stored details of a client certificate, or `None` if it is not in the list.
@@ -150,7 +138,7 @@ pub fn change_revocation(
     let record = RevokedCertificatesRecord { certificate_ids: ids.iter().map(|id| id.0).collect() };
     let mut writer = reader.finish_reading(proof);
     writer.put_plain(PlainName::RevokedCertificates, format::encode(&record));
-    writer.put(client_certificate_row_id(id), for_cluster_version(ctx, &certificate));
+    writer.put(client_certificate_row_id(id), certificate.clone());
     Ok(writer.allow(event, certificate))
 }
 
@@ -171,7 +159,7 @@ pub fn update_certificate_list(
                 (None, used) => used.is_some(),
                 (Some(listed), Some(used)) => {
                     listed.expires != used.expires
-                        || listed.issuer != for_cluster_version(ctx, used).issuer
+                        || listed.issuer != used.issuer
                         || listed.last_used.plus_ms(LAST_USE_RESOLUTION_MS) <= used.last_used
                 }
                 (Some(listed), None) => {
@@ -189,7 +177,7 @@ pub fn update_certificate_list(
     let mut writer = reader.finish_reading(AccessProof::without_caller());
     for (row, used) in changes {
         match used {
-            Some(used) => writer.put(row, for_cluster_version(ctx, used)),
+            Some(used) => writer.put(row, used.clone()),
             None => writer.delete(RowTable::Certificates, row),
         }
     }

@@ -28,7 +28,6 @@ use crate::{
     fresh::fresh_id,
     rows::{
         NameGeneration, Principal, PrincipalAttachments, PrincipalByName, PrincipalKind,
-        cluster::ClusterInfo,
         tables::{RowId, RowTable},
     },
 };
@@ -75,12 +74,6 @@ impl EntityOptions {
     #[must_use]
     pub fn has_path(&self) -> bool {
         self.path.as_ref().is_some_and(|path| !path.is_empty())
-    }
-
-    /// Returns whether a permissions boundary or any tag was requested for the new IAM entity.
-    #[must_use]
-    pub fn has_boundary_or_tags(&self) -> bool {
-        self.boundary.is_some() || !self.tags.is_empty()
     }
 
     /// Checks that the caller may create an entity with this name and these options. Returns the
@@ -215,9 +208,6 @@ impl NewPrincipal {
         match reader.principal_by_name(kind, name)? {
             None => {}
             Some(holder) if !holder.deleted => return Ok(Err(Refusal::PrincipalExists)),
-            Some(_) if reader.ctx.cluster.version < ClusterInfo::VERSION_WITH_IAM => {
-                return Ok(Err(Refusal::PrincipalDeleted));
-            }
             Some(holder) => {
                 new.principal.predecessor = Some(holder.id);
                 // A lock-out passes to the new user of the name, because only `unlock` may lift it.

@@ -1,12 +1,7 @@
-//! The IAM permissions setting. If it is on, policies can control access to individual users,
-//! roles, groups, policies and identity providers, by their ARNs and with `iam:` actions (ADR
-//! 0074).
-//!
-//! Earlier releases accepted such statements but ignored them. An upgrade must not activate them,
-//! so the setting is on by default only in new clusters.
+//! Access to individual users, roles, groups, policies and identity providers, which policies
+//! control by their ARNs and with `iam:` actions (ADR 0074).
 
 use strongroom_audit::Operation;
-use strongroom_operations::DenialKind;
 use strongroom_policy::{self as policy, AccessLevel, Action, required_actions};
 
 use super::{
@@ -15,22 +10,13 @@ use super::{
 };
 use crate::{
     access::{
-        approvals::{ChangeRequest, require_approval},
         entities::IamEntity,
-        rights::{
-            AccessProof, AccessRequest, permit_on_account, read_if_permitted, require_no_denial,
-        },
+        rights::{AccessProof, AccessRequest, permit_on_account, require_no_denial},
     },
-    decision::{DecisionOutcome, DecisionReader, ReadOutcome, or_refuse, or_return},
-    decision_context::DecisionContext,
+    decision::{DecisionReader, ReadOutcome, or_return},
     errors::Refusal,
-    events::EventDraft,
-    rows::{
-        IamPermissions, Principal,
-        cluster::ClusterInfo,
-        read::ReadError,
-        tables::{RowId, RowTable},
-    },
+    migration::require_iam_released,
+    rows::{Principal, read::ReadError},
 };
 
 /// The AWS IAM request that an adapter translated into a gRPC call. It travels with that call as a
@@ -82,21 +68,14 @@ impl AuthenticatedCaller {
     }
 }
 
-/// Returns whether the cluster's IAM permissions setting is on.
-pub(crate) fn has_iam_permissions(reader: &mut DecisionReader<'_>) -> Result<bool, ReadError> {
-    Ok(reader.ctx.cluster.version >= ClusterInfo::VERSION_WITH_IAM
-        && reader.find::<IamPermissions>(RowId::singleton())?.is_some())
-}
-
-/// Returns whether the access check depends on the entity being managed. It does if IAM permissions
-/// are on and the caller's fixed role does not decide alone.
+/// Returns whether the access check depends on the entity being managed. It does unless the
+/// caller's fixed role decides alone.
 fn is_checked_per_entity(
-    reader: &mut DecisionReader<'_>,
+    reader: &DecisionReader<'_>,
     caller: &AuthenticatedCaller,
     operation: Operation,
-) -> Result<bool, ReadError> {
-    Ok(!fixed_role_decides_alone(caller, operation, AccessTarget::Account, &reader.drafts)
-        && has_iam_permissions(reader)?)
+) -> bool {
+    !fixed_role_decides_alone(caller, operation, AccessTarget::Account, &reader.drafts)
 }
 
 /// Checks that the caller may perform an `iam:` action on `entity`. If access is not checked per
@@ -108,13 +87,14 @@ pub(crate) fn permit_iam(
     entity: IamEntity<'_>,
 ) -> ReadOutcome<AccessProof> {
     let action = access_request.action.expect("each call on an entity names its action");
-    if is_checked_per_entity(reader, caller, access_request.operation)? {
+    if is_checked_per_entity(reader, caller, access_request.operation) {
         let resource = entity.to_resource(reader, caller)?;
         let permitted = permit(reader, caller, access_request, AccessTarget::Iam(&resource))?;
         let proof = or_return!(permitted.map_err(|refusal| append_to_denial_cause(
             refusal,
             &format!("it is {action} on {}", resource.arn)
         )));
+        or_return!(require_iam_released(reader, caller)?);
         let only_reads = matches!(action.access_level(), AccessLevel::List | AccessLevel::Read);
         if only_reads || !resource.is_reserved || entity.is_own_access_key(caller, action) {
             return Ok(Ok(proof));
@@ -152,7 +132,7 @@ pub(crate) fn require_no_iam_denial(
     actions: &[Action],
     entity: IamEntity<'_>,
 ) -> ReadOutcome<()> {
-    if caller.iam_call.is_none() && is_checked_per_entity(reader, caller, operation)? {
+    if caller.iam_call.is_none() && is_checked_per_entity(reader, caller, operation) {
         let resource = entity.to_resource(reader, caller)?;
         for action in actions {
             or_return!(require_no_denial(
@@ -190,7 +170,7 @@ pub(crate) fn may_be_partly_allowed(
     caller: &AuthenticatedCaller,
     operation: Operation,
 ) -> Result<bool, ReadError> {
-    if caller.role_ceiling().is_some() || !has_iam_permissions(reader)? {
+    if caller.role_ceiling().is_some() {
         return Ok(false);
     }
     let documents = CallerPolicies::read(reader, caller)?;
@@ -209,47 +189,4 @@ pub(crate) fn may_be_partly_allowed(
         }
         _ => false,
     })
-}
-
-/// Returns whether IAM permissions are on, if the caller may read that setting.
-pub fn iam_permissions(
-    ctx: &DecisionContext<'_>,
-    caller: &AuthenticatedCaller,
-) -> ReadOutcome<bool> {
-    read_if_permitted(ctx, caller, Operation::GetStrictPermissions, || {
-        has_iam_permissions(&mut DecisionReader::for_cluster(ctx)).map(Ok)
-    })
-}
-
-/// Turns IAM permissions on or off. Both directions can give someone new rights, so both are
-/// subject to approval.
-pub fn set_iam_permissions(
-    ctx: &DecisionContext<'_>,
-    caller: &AuthenticatedCaller,
-    enabled: bool,
-) -> Result<DecisionOutcome<()>, ReadError> {
-    const OPERATION: Operation = Operation::SetIamPermissions;
-    let event = EventDraft::by_caller(caller, OPERATION).parameter("enabled", &enabled.to_string());
-    let mut reader = DecisionReader::for_caller(ctx, caller);
-    let proof = or_refuse!(reader, event, permit_on_account(&mut reader, caller, OPERATION)?);
-    if has_iam_permissions(&mut reader)? == enabled {
-        return Ok(reader.allow(proof, event, ()));
-    }
-    // Any other caller could use this to activate an `Allow` for itself, or to get rid of a `Deny`.
-    if caller.role != crate::Role::Administrator {
-        let message = "only the role administrator turns IAM permissions on or off";
-        let cause = format!("denied: the role {} can't do it", caller.role);
-        let refusal = Refusal::not_authorised(OPERATION, DenialKind::FixedRole, message, &cause);
-        return Ok(reader.refuse(event, refusal));
-    }
-    let request = ChangeRequest::new(OPERATION).with("enabled", enabled);
-    or_refuse!(reader, event, require_approval(&mut reader, caller, request)?);
-
-    let mut writer = reader.finish_reading(proof);
-    if enabled {
-        writer.put(RowId::singleton(), IamPermissions { account: ctx.cluster.account.clone() });
-    } else {
-        writer.delete(RowTable::IamPermissions, RowId::singleton());
-    }
-    Ok(writer.allow(event, ()))
 }

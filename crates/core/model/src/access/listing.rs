@@ -12,7 +12,7 @@ use super::AuthenticatedCaller;
 use crate::{
     access::{
         entities::IamEntity,
-        iam::{has_iam_permissions, permit_iam},
+        iam::permit_iam,
         rights::{AccessProof, AccessRequest, AccessTarget, RequestDetail, permit},
         teams::{stored_path, team_of_path},
     },
@@ -151,9 +151,7 @@ impl KeyReadScope {
         let Err(refusal) = permit(reader, caller, access_request, AccessTarget::Account)? else {
             return Ok(Ok(Self::All));
         };
-        if let Some(id) = reader.try_resolve_key(key)?
-            && has_iam_permissions(reader)?
-        {
+        if let Some(id) = reader.try_resolve_key(key)? {
             let found = reader.find::<Key>(RowId::key(id))?;
             let key_without_policy =
                 found.map(|key| Key { has_policy: false, has_grants: false, ..Key::clone(&key) });
@@ -162,7 +160,8 @@ impl KeyReadScope {
                 .as_ref()
                 .map_or(AccessTarget::Missing(&deleted), AccessTarget::Key);
             if permit(reader, caller, access_request, target)?.is_ok() {
-                return Ok(Ok(Self::Only(id)));
+                return Ok(crate::migration::require_iam_released(reader, caller)?
+                    .map(|()| Self::Only(id)));
             }
         }
         // Return the account-wide denial, whose text does not reveal whether the key exists.

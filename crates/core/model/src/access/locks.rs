@@ -23,9 +23,9 @@ use super::{
     iam::permit_undelegated,
 };
 use crate::{
-    AuthenticatedCaller, ClusterInfo, DecisionContext, DecisionOutcome, EventDraft, FoundRow,
-    ListScope, Principal, ReadError, ReadSet, Row as _, RowChange, RowId, RowTable, TokenById,
-    TokenRecord, TypedRow, UserAccessKey,
+    AuthenticatedCaller, DecisionContext, DecisionOutcome, EventDraft, FoundRow, ListScope,
+    Principal, ReadError, ReadSet, Row as _, RowChange, RowId, RowTable, TokenById, TokenRecord,
+    TypedRow, UserAccessKey,
     access::teams::team_of_path,
     decision::{DecisionReader, or_refuse},
     facts,
@@ -73,8 +73,7 @@ impl LockAuthority {
     ) -> Result<Self, ReadError> {
         Ok(Self {
             delegated: permit_undelegated(reader, caller, Operation::LockOut)?.is_err(),
-            by_team: reader.ctx.cluster.version >= ClusterInfo::VERSION_WITH_EXTENDED_NAMES
-                && team_of_path(reader, &caller.principal.path)?.is_some(),
+            by_team: team_of_path(reader, &caller.principal.path)?.is_some(),
         })
     }
 }
@@ -101,11 +100,7 @@ pub(super) fn find_lock(
     ctx: &DecisionContext<'_>,
     person: PrincipalId,
 ) -> Result<Option<FoundRow<LockOutRecord>>, ReadError> {
-    if ctx.cluster.has_journal() {
-        reads.find(ctx.rows, RowId::principal(person))
-    } else {
-        Ok(None)
-    }
+    reads.find(ctx.rows, RowId::principal(person))
 }
 
 /// Returns whether a person is currently locked out.
@@ -122,10 +117,9 @@ pub(super) fn was_locked_out_since(
     person: PrincipalId,
     time: UnixMillis,
 ) -> Result<bool, ReadError> {
-    Ok(reader.ctx.cluster.has_journal()
-        && reader
-            .find::<LockOutRecord>(RowId::principal(person))?
-            .is_some_and(|lock| lock.locked || lock.since > time))
+    Ok(reader
+        .find::<LockOutRecord>(RowId::principal(person))?
+        .is_some_and(|lock| lock.locked || lock.since > time))
 }
 
 /// Returns whether the caller is locked out, even if only by [`LockOutStep::StopChanges`]. This

@@ -17,10 +17,9 @@ use strongroom_policy::{self as policy, PolicyDocument, PolicyKind};
 
 use crate::{
     access::{
-        AuthenticatedCaller, iam::has_iam_permissions, principals::PrincipalReference,
-        reused_names::latest_holder_of_name,
+        AuthenticatedCaller, principals::PrincipalReference, reused_names::latest_holder_of_name,
     },
-    decision::{DecisionReader, DecisionWriter, ReadOutcome},
+    decision::{DecisionReader, DecisionWriter},
     decision_context::DecisionContext,
     errors::{FieldProblem, Refusal},
     events::EventDraft,
@@ -265,20 +264,13 @@ impl ParsedPolicy {
     }
 
     /// Checks that an identity-based or session policy may replace `before`, and returns advice for
-    /// its author. If IAM permissions are off, both documents are checked without their `iam:`
-    /// actions, as the cluster evaluates them.
+    /// its author.
     pub(crate) fn check_for_cluster(
         &self,
-        reader: &mut DecisionReader<'_>,
+        ctx: &DecisionContext<'_>,
         before: Option<&PolicyDocument>,
-    ) -> ReadOutcome<Vec<String>> {
-        let account = &reader.ctx.cluster.account;
-        if has_iam_permissions(reader)? {
-            return Ok(self.check_as_replacement(before).map(|()| self.advice(account)));
-        }
-        let as_read = Self { text: self.text.clone(), document: self.document.without_iam() };
-        let before = before.map(PolicyDocument::without_iam);
-        Ok(as_read.check_as_replacement(before.as_ref()).map(|()| as_read.advice(account)))
+    ) -> Result<Vec<String>, Refusal> {
+        self.check_as_replacement(before).map(|()| self.advice(&ctx.cluster.account))
     }
 
     /// Returns warnings about likely mistakes in the document, such as ARNs of an account other

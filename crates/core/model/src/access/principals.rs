@@ -223,9 +223,7 @@ pub(crate) fn delete_principal(
     if attachments.rules.can_allow() || !principal.access_keys.is_empty() {
         return Ok(reader.refuse(event, Refusal::PrincipalInUse));
     }
-    if reader.ctx.cluster.version >= crate::ClusterInfo::VERSION_WITH_KMIP_AND_SSH
-        && reader.find::<crate::rows::KmipObjectCount>(row)?.is_some()
-    {
+    if reader.find::<crate::rows::KmipObjectCount>(row)?.is_some() {
         return Ok(reader.refuse(event, Refusal::PrincipalHasObjects));
     }
     let is_role = principal.kind == PrincipalKind::Role;
@@ -315,7 +313,7 @@ fn change_fixed_role(
         if is_attached && let Some(risk) = last_administrator_risk(caller, principal.id, role) {
             return Ok(reader.refuse(event, Refusal::LastAdministrator(risk)));
         }
-        attachments.without_role(role, ctx.cluster)
+        attachments.without_role(role)
     } else if is_attached {
         None
     } else {

@@ -9,16 +9,12 @@ use std::collections::BTreeMap;
 use strongroom_policy::{PolicyDocument, with_principal_ids};
 
 use crate::{
-    access::{
-        iam::has_iam_permissions,
-        principals::{PrincipalName, PrincipalReference},
-    },
+    access::principals::{PrincipalName, PrincipalReference},
     decision::{DecisionReader, ReadOutcome},
     decision_context::DecisionContext,
     errors::Refusal,
     rows::{
         NameGeneration, Principal, PrincipalKind,
-        cluster::ClusterInfo,
         read::{FoundRow, ReadError},
         tables::RowId,
     },
@@ -54,9 +50,6 @@ pub(crate) fn report_if_deleted<T>(
 /// Returns the current name generation, to store with a new policy or grant. It is 0 until a name
 /// is first reused.
 pub(crate) fn name_generation(reader: &mut DecisionReader<'_>) -> Result<u64, ReadError> {
-    if reader.ctx.cluster.version < ClusterInfo::VERSION_WITH_IAM {
-        return Ok(0);
-    }
     Ok(reader.find::<NameGeneration>(RowId::singleton())?.map_or(0, |row| row.generation))
 }
 
@@ -111,11 +104,7 @@ pub(crate) fn former_holder_id(
 ) -> Result<Option<String>, ReadError> {
     let mut reader = DecisionReader::for_cluster(ctx);
     let Some(mut holder) = latest_holder_of_name(&mut reader, arn)? else { return Ok(None) };
-    // Without IAM permissions, a deleted principal's ARN is shown as written until its name is
-    // reused.
-    if holder.name_generation <= generation
-        && !(holder.deleted && has_iam_permissions(&mut reader)?)
-    {
+    if holder.name_generation <= generation && !holder.deleted {
         return Ok(None);
     }
     while holder.name_generation > generation

@@ -42,7 +42,7 @@ use crate::{
 };
 
 pub(crate) use access_request::{AccessRequest, NewKeyProperties, RequestDetail};
-pub(crate) use action_checks::{PermissionLevel, PolicyExplanation};
+pub(crate) use action_checks::PolicyExplanation;
 pub use documents::rights_of_fixed_role;
 pub(crate) use documents::{CallerArns, CallerPolicies, DraftPolicies, LoadedPolicy};
 pub(crate) use proof::{AccessProof, CheckedResource};
@@ -114,13 +114,8 @@ pub(crate) fn permit(
     if fixed_role_decides_alone(caller, access_request.operation, target, &reader.drafts) {
         return Ok(Ok(AccessProof::for_operation(access_request.operation)));
     }
-    // Versions before 0.9.0 served this operation without evaluating policies, so only a strict
-    // cluster requires an `Allow`.
-    let was_unchecked = access_request.operation == Operation::DescribeCustomKeyStores;
-    let requirement =
-        if was_unchecked { PolicyRequirement::AllowIfStrict } else { PolicyRequirement::Allow };
-    Ok(check_actions(reader, caller, access_request, target, requirement)?
-        .map(|_| AccessProof::for_operation(access_request.operation)))
+    Ok(check_actions(reader, caller, access_request, target, PolicyRequirement::Allow)?
+        .map(|()| AccessProof::for_operation(access_request.operation)))
 }
 
 /// Checks access for an operation that only policies can allow. A caller who is limited by a fixed
@@ -135,7 +130,7 @@ pub(crate) fn permit_by_policies(
         return Ok(Err(Refusal::AccessDenied { role, operation: access_request.operation }));
     }
     Ok(check_actions(reader, caller, access_request, target, PolicyRequirement::Allow)?
-        .map(|_| AccessProof::for_operation(access_request.operation)))
+        .map(|()| AccessProof::for_operation(access_request.operation)))
 }
 
 /// Checks that no policy denies a request that needs no explicit `Allow`.
@@ -149,7 +144,7 @@ pub(crate) fn require_no_denial(
         return Ok(Ok(AccessProof::for_operation(access_request.operation)));
     }
     Ok(check_actions(reader, caller, access_request, target, PolicyRequirement::NoDenial)?
-        .map(|_| AccessProof::for_operation(access_request.operation)))
+        .map(|()| AccessProof::for_operation(access_request.operation)))
 }
 
 /// Checks that the caller may assume a role. The role's trust policy must allow it, whatever the
@@ -160,7 +155,7 @@ pub(crate) fn permit_assume_role(
     caller: &AuthenticatedCaller,
     access_request: AccessRequest<'_>,
     (arn, found): (&str, Option<&RoleWithTrust>),
-) -> CheckedResource<PermissionLevel> {
+) -> ReadOutcome<AccessProof> {
     Ok(check_actions(
         reader,
         caller,
@@ -168,7 +163,7 @@ pub(crate) fn permit_assume_role(
         AccessTarget::Role { arn, found },
         PolicyRequirement::Allow,
     )?
-    .map(|level| (level, AccessProof::for_operation(access_request.operation))))
+    .map(|()| AccessProof::for_operation(access_request.operation)))
 }
 
 /// Checks that the caller may retire, on behalf of the account, a grant that does not name it. As

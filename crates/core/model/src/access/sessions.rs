@@ -27,8 +27,7 @@ use crate::{
         identity_providers::WebIdentity,
         policies::{FoundPolicy, ParsedPolicy, PolicyName},
         principals::{PrincipalReference, find_principal},
-        rights::{AccessRequest, PermissionLevel, RequestDetail, permit_assume_role},
-        strict::enforce_if_strict,
+        rights::{AccessRequest, RequestDetail, permit_assume_role},
         teams::{team_can_read_policy, team_of_path},
         tokens::expiry_after,
     },
@@ -38,7 +37,6 @@ use crate::{
     events::{EventDraft, facts},
     rows::{
         Principal, PrincipalKind, RoleTrust,
-        cluster::ClusterInfo,
         read::{FoundRow, ReadError},
         stored_tags,
         tables::RowId,
@@ -218,13 +216,6 @@ impl AssumeRole {
         Self { labels, ..self }
     }
 
-    /// Returns whether the request has named session policies, tags or a source identity, which
-    /// members of cluster version 9 would ignore.
-    #[must_use]
-    pub fn has_policies_or_labels(&self) -> bool {
-        !self.policies.is_empty() || self.labels != SessionLabels::default()
-    }
-
     /// Returns the values of the condition keys of `sts:AssumeRole`, except those for tags and
     /// source identity.
     fn details(&self) -> impl Iterator<Item = RequestDetail<'_>> {
@@ -240,11 +231,8 @@ impl AssumeRole {
         reader: &mut DecisionReader<'_>,
         caller: &AuthenticatedCaller,
     ) -> Result<Result<Vec<FoundPolicy>, Refusal>, ReadError> {
-        // A program may have been sending this document for years, so only a strict cluster refuses
-        // it.
         if let Some(policy) = &self.policy {
-            let check = policy.check_for_cluster(reader, None)?.map(drop);
-            or_return!(enforce_if_strict(reader, check)?);
+            or_return!(policy.check_for_cluster(reader.ctx, None));
         }
         let prefix = reader.ctx.cluster.identity_arn("policy/");
         // A team member may name only policies that the team can read: a denial's cause quotes the
@@ -385,9 +373,9 @@ pub fn assume_role(
     let details: Vec<_> =
         request.details().chain(labels.details()).chain(claim_condition_values(&claims)).collect();
     let access_request = AccessRequest { details: &details, ..operation.into() };
-    let (permitted, proof) =
+    let proof =
         match permit_assume_role(&mut reader, caller, access_request, (&arn, found.as_ref()))? {
-            Ok(permitted) => permitted,
+            Ok(proof) => proof,
             Err(mut refusal) => {
                 if let Refusal::NotAuthorised { message, .. } = &mut refusal {
                     // The message must not reveal whether the role exists, or its path.
@@ -401,8 +389,6 @@ pub fn assume_role(
     let Some(role) = found else {
         return Ok(reader.refuse(event, Refusal::PrincipalNotFound));
     };
-    let only_restricts = labels.only_restricts || permitted == PermissionLevel::Leniently;
-    let labels = SessionLabels { only_restricts, ..labels };
     let issued = request.check_session_policies(&mut reader, caller)?.and_then(|policies| {
         issue_session(ctx, caller, &role, request, (&policies, labels), entropy)
     });
@@ -437,10 +423,6 @@ fn issue_session(
     }
     let mut key = AccessKey::generate_for_session(&mut entropy);
     let expires = expiry_after(ctx, request.duration_seconds.into());
-    // Nodes of an older version could not read a record with newer fields.
-    let stores_person = ctx.cluster.version >= ClusterInfo::VERSION_WITH_APPROVALS;
-    let stores_origin = ctx.cluster.version >= ClusterInfo::VERSION_WITH_STRICT_PERMISSIONS;
-    let person = caller.person().filter(|_| stores_person);
     let mut record = store::SessionRecord {
         access_key_id: key.id.to_string(),
         secret: key.secret.expose().as_bytes().to_vec(),
@@ -450,36 +432,29 @@ fn issue_session(
         expires_ms: expires.0,
         revocations: trust.revocations,
         policy: request.policy.as_ref().map(|policy| policy.text.clone()).unwrap_or_default(),
-        person: person.map(|person| person.as_bytes().to_vec()).unwrap_or_default(),
-        sole_holder: stores_person && caller.sole_holder,
+        person: caller.person().map(|person| person.as_bytes().to_vec()).unwrap_or_default(),
+        sole_holder: caller.sole_holder,
         user_access_key_id: String::new(),
         user_revocations: origin::session_revocation_count(caller),
         origin_provider: String::new(),
         origin_subject: String::new(),
         policy_names: policies.iter().map(|policy| policy.name().to_owned()).collect(),
-        policies_created_ms: match ctx.cluster.version >= ClusterInfo::VERSION_WITH_EXTENDED_NAMES {
-            true => policies.iter().map(|policy| policy.created().0).collect(),
-            false => Vec::new(),
-        },
+        policies_created_ms: policies.iter().map(|policy| policy.created().0).collect(),
         tags: stored_tags(&labels.tags),
         transitive_tag_keys: labels.transitive_keys.into_iter().collect(),
         source_identity: labels.source_identity.clone().unwrap_or_default(),
-        labels_only_narrow: labels.only_restricts,
+        labels_only_narrow: false,
         provider: match &caller.login {
-            LoginMethod::WebIdentity(identity) if stores_origin => identity.provider.clone(),
+            LoginMethod::WebIdentity(identity) => identity.provider.clone(),
             _ => String::new(),
         },
         provider_created_ms: match &caller.login {
-            LoginMethod::WebIdentity(identity)
-                if ctx.cluster.version >= ClusterInfo::VERSION_WITH_REVOCATIONS =>
-            {
-                identity.settings.created.0
-            }
+            LoginMethod::WebIdentity(identity) => identity.settings.created.0,
             _ => 0,
         },
-        token_role: caller.role_ceiling().filter(|_| stores_origin).map_or(0, Role::number),
+        token_role: caller.role_ceiling().map_or(0, Role::number),
     };
-    if let Some(origin) = ProviderOrigin::of_caller(caller).filter(|_| ctx.cluster.has_journal()) {
+    if let Some(origin) = ProviderOrigin::of_caller(caller) {
         origin.write_to_record(&mut record);
     }
     let sealed = encrypt_session_record(ctx, record, &mut entropy);

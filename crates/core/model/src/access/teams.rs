@@ -3,7 +3,7 @@
 //!
 //! - Every user and role on the team's path has the team's policy as its boundary.
 //! - Nobody outside that path has a policy or group of the team.
-//! - Nothing new outside the team gets its name prefix, if the team has reserved it (ADR 0093).
+//! - Nothing new outside the team gets its name prefix (ADR 0093).
 //!
 //! As a result, whatever a team lead writes into a policy affects only principals that the boundary
 //! limits.
@@ -12,11 +12,7 @@ use strongroom_policy::Team;
 
 use crate::{
     AliasName, AuthenticatedCaller, DecisionContext,
-    access::{
-        iam::has_iam_permissions,
-        policies::{FoundPolicy, PolicyName, policy_arn},
-        strict::is_strict,
-    },
+    access::policies::{FoundPolicy, PolicyName, policy_arn},
     decision::{DecisionReader, ReadOutcome},
     errors::Refusal,
     rows::{KeyTags, tables::RowId},
@@ -53,13 +49,9 @@ pub fn team_of_caller(
     Ok(team.map(|team| team.name().to_owned()))
 }
 
-/// Returns whether the team exists and has reserved its name prefix.
+/// Returns whether a team exists, and so has reserved its name prefix.
 fn reserves_prefix(reader: &mut DecisionReader<'_>, team: &Team) -> Result<bool, ReadError> {
-    let policy = PolicyName::from_stored(&team.policy_name()).find(reader)?;
-    match policy.filter(|policy| is_team_policy(policy.path(), policy.name())) {
-        Some(policy) => Ok(policy.details(reader)?.tags.contains_key(Team::RESERVED_TAG)),
-        None => Ok(false),
-    }
+    Ok(team_of_path(reader, stored_path(&team.path()))?.is_some())
 }
 
 /// Checks that the name of a new user, role, group or policy on `path` does not use a prefix that
@@ -150,17 +142,6 @@ pub(crate) fn require_team_boundary(
         }
         _ => require_same_team(reader, boundary.map_or("", FoundPolicy::path), path),
     }
-}
-
-/// Checks that strict permissions and IAM permissions are on, because a team's policy needs both.
-pub(crate) fn require_team_settings(reader: &mut DecisionReader<'_>) -> ReadOutcome<()> {
-    Ok(if !is_strict(reader)? {
-        Err(Refusal::SettingIsOff("strict"))
-    } else if !has_iam_permissions(reader)? {
-        Err(Refusal::SettingIsOff("iam"))
-    } else {
-        Ok(())
-    })
 }
 
 /// Returns whether a team may read a policy: a built-in one, its own boundary policy, or one on its

@@ -258,8 +258,8 @@ pub fn create_token(
         expires,
         created_by: Some(caller.principal_id()),
         issued_revision: writer.revision(),
-        sole_holder: is_own_user && caller.stays_sole_holder(ctx.cluster),
-        handed_over_by: caller.handover_person(ctx.cluster).filter(|_| !is_own_user),
+        sole_holder: is_own_user && caller.sole_holder,
+        handed_over_by: caller.handover_person().filter(|_| !is_own_user),
     };
     let is_of_new_user = matches!(recipient, TokenRecipient::New(_));
     match recipient {
@@ -464,40 +464,22 @@ pub fn delete_expired_token(
     let event = EventDraft::by_cluster(Operation::RevokeToken)
         .fact(facts::token(id))
         .fact(facts::principal(token.principal));
-    let writer = delete_token(reader, AccessProof::without_caller(), found.0, &token)?;
+    let writer = delete_token(reader, AccessProof::without_caller(), found.0, &token);
     Ok(Some(writer.finish(event)))
 }
 
 /// Deletes a bearer token's row and its index row, and returns the writer with which the caller
 /// finishes the decision.
 fn delete_token(
-    mut reader: DecisionReader<'_>,
+    reader: DecisionReader<'_>,
     proof: AccessProof,
     row: RowId,
     token: &TokenRecord,
-) -> Result<DecisionWriter, ReadError> {
-    // The token may be the only evidence that an earlier version detached its role without
-    // recording that, so record it now.
-    let owner = RowId::principal(token.principal);
-    let unguarded = ReadSet::default().find::<PrincipalAttachments>(reader.ctx.rows, owner)?;
-    let lacks_role = |attachments: &FoundRow<PrincipalAttachments>| {
-        attachments.attached_since(token.role).is_none()
-    };
-    let mut recorded = None;
-    // The row enters the read set only in that case, because new tokens write it and must not delay
-    // a revocation.
-    if unguarded.as_ref().is_some_and(lacks_role) {
-        let attachments = reader.find::<PrincipalAttachments>(owner)?.filter(lacks_role);
-        recorded = attachments.and_then(|found| found.without_role(token.role, reader.ctx.cluster));
-    }
-
+) -> DecisionWriter {
     let mut writer = reader.finish_reading(proof);
     writer.delete(RowTable::Tokens, row);
     writer.delete(RowTable::TokenIds, RowId::token_id(token.id));
-    if let Some(attachments) = recorded {
-        writer.put(owner, attachments);
-    }
-    Ok(writer)
+    writer
 }
 
 /// Decides the revocation of one bearer token. Refuses the caller's own, and a non-expiring
@@ -526,7 +508,7 @@ fn revoke_single_token(
         );
     }
     let event = event.fact(facts::principal(token.principal));
-    let writer = delete_token(reader, proof, found.0, &token)?;
+    let writer = delete_token(reader, proof, found.0, &token);
     Ok(writer.allow(event, ()))
 }
 

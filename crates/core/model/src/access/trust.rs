@@ -334,8 +334,7 @@ pub fn view_role(
     RoleView::new(ctx, PrincipalView::new(ctx, &role, &attachments), &trust).map(Some)
 }
 
-/// Returns the names in a trust policy that have no effect under the current settings of their
-/// identity providers.
+/// Returns the names in a trust policy that have no effect for their identity providers.
 fn ineffective_trust_policy_names(
     ctx: &DecisionContext<'_>,
     trust: &PolicyDocument,
@@ -343,9 +342,7 @@ fn ineffective_trust_policy_names(
     let mut ignored = Vec::new();
     for name in std::collections::BTreeSet::from_iter(trust.providers()) {
         if let Some(provider) = crate::find_identity_provider(ctx, name)? {
-            ignored.extend(
-                trust.ineffective_provider_names(&provider.issuer, provider.extended_names),
-            );
+            ignored.extend(trust.ineffective_provider_names(&provider.issuer));
         }
     }
     Ok(ignored)

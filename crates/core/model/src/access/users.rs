@@ -30,7 +30,6 @@ use crate::{
     events::{EventDraft, facts},
     rows::{
         AttachedPolicies, Group, Principal, PrincipalAttachments, PrincipalKind,
-        cluster::ClusterInfo,
         read::{FoundRow, ReadError},
         tables::RowId,
     },
@@ -254,12 +253,7 @@ pub fn set_certificate_login(
         // Every certificate with the user's name is accepted already.
         (true, Some(_)) if user.certificate_login && allowed_certificates.is_none() => {}
         (true, Some(id)) => _ = allowed_certificates.get_or_insert_default().insert(id),
-        (false, _)
-            if user.certificate_login
-                && ctx.cluster.version >= ClusterInfo::VERSION_WITH_REVOCATIONS =>
-        {
-            allowed_certificates = Some(BTreeSet::new())
-        }
+        (false, _) if user.certificate_login => allowed_certificates = Some(BTreeSet::new()),
         (false, _) => {}
     }
     if allowed_certificates.as_ref().is_some_and(|ids| ids.len() > CERTIFICATES_OF_USER_MAX) {

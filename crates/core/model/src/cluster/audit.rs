@@ -23,7 +23,6 @@ use crate::{
     events::EventDraft,
     rows::{
         AuditArchive, AuditRetentionLimits, AuditSettings,
-        cluster::ClusterInfo,
         read::{FoundRow, ReadError},
         tables::RowId,
     },
@@ -208,8 +207,7 @@ pub fn set_audit_archive(
     let before = retention_state.settings();
     let awaits_archive = requested.is_none()
         && (before.awaits_archive || before.archive.is_some())
-        && !before.retention.is_some_and(|(retention, _)| retention.discard_unarchived)
-        && ctx.cluster.version >= ClusterInfo::VERSION_WITH_CONTINUOUS_BACKUP;
+        && !before.retention.is_some_and(|(retention, _)| retention.discard_unarchived);
     let mut writer = reader.finish_reading(proof);
     writer.put(
         RowId::singleton(),

@@ -96,14 +96,8 @@ pub struct BackupProgress {
     pub unreachable: bool,
     /// The timeline that this cluster writes to, and the other known timelines.
     pub timelines: BackupTimelines,
-    /// Whether every member can read `manual_backup_index`, `unreachable` and `timelines`. Not
-    /// stored.
-    pub supports_timelines: bool,
     /// What the leader has found in the backup location, besides the present state of the chain.
     pub findings: store::BackupFindings,
-    /// Whether every member can read `findings`, and the restore points of the backup runs. Not
-    /// stored.
-    pub supports_findings: bool,
 }
 
 impl BackupProgress {
@@ -181,14 +175,10 @@ impl BackupProgress {
     }
 
     /// Reads the record into the decision's read set, as [`BackupProgress::write`] requires.
-    /// Returns `None` while the cluster version is too old for this record.
-    pub(super) fn read(reader: &mut DecisionReader<'_>) -> Result<Option<Self>, ReadError> {
-        if reader.ctx.cluster.version < ClusterInfo::VERSION_WITH_CONTINUOUS_BACKUP {
-            return Ok(None);
-        }
+    pub(super) fn read(reader: &mut DecisionReader<'_>) -> Result<Self, ReadError> {
         let (revision, progress) = Self::peek(reader.ctx)?;
         reader.expect_plain(PlainName::BackupProgress, revision);
-        Ok(Some(progress))
+        Ok(progress)
     }
 
     /// Updates the derived fields and writes the record. While the hold stays turned on, this is
@@ -230,11 +220,11 @@ impl BackupProgress {
             failing: self.failing,
             extra_backup: self.extra_backup.map_or(0, |cause| cause as u32),
             forget_through: forget_through.0,
-            saved_by_hand: self.supports_timelines.then_some(self.manual_backup_index.0),
-            unreachable: self.supports_timelines && self.unreachable,
+            saved_by_hand: Some(self.manual_backup_index.0),
+            unreachable: self.unreachable,
             branches: self.timelines.encode(),
             findings: Some(self.findings.clone())
-                .filter(|it| self.supports_findings && *it != store::BackupFindings::default()),
+                .filter(|it| *it != store::BackupFindings::default()),
         })
     }
 
@@ -293,9 +283,7 @@ impl BackupProgress {
             ),
             unreachable: record.unreachable && history == Some(cluster.history),
             timelines: BackupTimelines::decode(record.branches, cluster.history),
-            supports_timelines: cluster.version >= ClusterInfo::VERSION_WITH_BRANCHES,
             findings,
-            supports_findings: cluster.version >= ClusterInfo::VERSION_WITH_BACKUP_FINDINGS,
         })
     }
 }

@@ -171,10 +171,11 @@ pub fn acknowledge_fork(
             || !progress.findings.other_writer.is_empty()
             || progress.findings.acknowledged_ms > 0
     };
-    let Some(mut progress) = BackupProgress::read(&mut reader)?.filter(has_found_any) else {
+    let mut progress = BackupProgress::read(&mut reader)?;
+    if !has_found_any(&progress) {
         let problem = FieldProblem::Malformed("used after a fork, but this cluster has found none");
         return Ok(reader.refuse(event, Refusal::invalid("acknowledge_fork", problem)));
-    };
+    }
 
     reader.set_approval(ApprovalStatus::NotRequired);
     let mut writer = reader.finish_reading(proof);
@@ -195,12 +196,12 @@ pub fn acknowledge_loss(
     let event = EventDraft::by_caller(caller, operation).parameter("acknowledge_loss", "true");
     let mut reader = DecisionReader::for_caller(ctx, caller);
     let proof = or_refuse!(reader, event, permit_on_account(&mut reader, caller, operation)?);
-    let progress = BackupProgress::read(&mut reader)?;
-    let Some(mut progress) = progress.filter(|it| it.findings.vanished_restore_points > 0) else {
+    let mut progress = BackupProgress::read(&mut reader)?;
+    if progress.findings.vanished_restore_points == 0 {
         let problem =
             FieldProblem::Malformed("used after restore points have disappeared, but none has");
         return Ok(reader.refuse(event, Refusal::invalid("acknowledge_loss", problem)));
-    };
+    }
     let count = std::mem::take(&mut progress.findings.vanished_restore_points);
     let request = ChangeRequest::new(operation).with("acknowledge_lost_restore_points", count);
     if let Err(refusal) = require_approval(&mut reader, caller, request)? {

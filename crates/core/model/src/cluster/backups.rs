@@ -22,7 +22,6 @@ use crate::{
     events::{EventDraft, facts},
     rows::{
         BackupRuns, BackupSchedule, LastBackup, ObjectStoreAccess,
-        cluster::ClusterInfo,
         read::{FoundRow, ReadError, ReadSet},
         tables::{RowId, RowTable},
     },
@@ -78,7 +77,7 @@ pub(super) fn decide_backup_schedule(
         .parameter(DESTINATION_PARAMETER, &request.destination);
     let proof = or_refuse!(reader, event, permit_on_account(&mut reader, caller, operation)?);
     let progress = BackupProgress::read(&mut reader)?;
-    let options_before = progress.as_ref().map(|progress| progress.options).unwrap_or_default();
+    let options_before = progress.options;
     let options = match request.log.applied_to(options_before) {
         Ok(options) => options,
         Err(refusal) => return Ok(reader.refuse(event, refusal)),
@@ -133,9 +132,7 @@ pub(super) fn decide_backup_schedule(
         return Ok(reader.refuse(event, refusal));
     }
     let mut writer = reader.finish_reading(proof);
-    if let Some(progress) = progress {
-        progress.write_options(&mut writer, options, ctx.cluster.history, is_same_location);
-    }
+    progress.write_options(&mut writer, options, ctx.cluster.history, is_same_location);
     writer.put(RowId::singleton(), schedule);
     writer.put(RowId::singleton(), runs);
     Ok(writer.allow(event, change))
@@ -220,14 +217,12 @@ pub fn remove_backup_schedule(
     let schedule = schedule.is_some();
     let progress = BackupProgress::read(&mut reader)?;
     let mut writer = reader.finish_reading(proof);
-    if let Some(progress) = progress {
-        progress.write_options(
-            &mut writer,
-            ContinuousBackupOptions::default(),
-            ctx.cluster.history,
-            false,
-        );
-    }
+    progress.write_options(
+        &mut writer,
+        ContinuousBackupOptions::default(),
+        ctx.cluster.history,
+        false,
+    );
     if schedule {
         writer.delete(RowTable::BackupSchedule, RowId::singleton());
     }
@@ -376,12 +371,8 @@ pub fn record_backup_run(
             let event =
                 event.fact(facts::log_index(*index)).fact(facts::count(deleted.len() as u64));
             let event = event.parameter(BACKUP_PARAMETER, &backup.name);
-            // Older versions know neither the additional fields nor the reason `BackupsNotDeleted`.
-            let supports_warnings = ctx.cluster.version >= ClusterInfo::VERSION_WITH_WARNINGS;
-            let seal_epoch = backup.seal_epoch.filter(|_| supports_warnings);
-            let new = LastBackup { seal_epoch, ..backup.clone() };
-            let replaces_last =
-                progress.as_ref().is_some_and(|it| it.last_index_in_location() == LogIndex(0));
+            let new = backup.clone();
+            let replaces_last = progress.last_index_in_location() == LogIndex(0);
             let last = match before.last.clone() {
                 // This backup replaces a lost one, whose time still determines when the next is
                 // due.
@@ -391,34 +382,19 @@ pub fn record_backup_run(
                 last if *is_extra => last,
                 _ => Some(new),
             };
-            let supports_timelines = ctx.cluster.version >= ClusterInfo::VERSION_WITH_BRANCHES;
             let runs = BackupRuns {
                 last,
-                highest_saved_seal_epoch: before.highest_saved_seal_epoch.max(seal_epoch),
-                deletion_problem: if supports_warnings {
-                    truncate_failure_message(deletion_problem)
-                } else {
-                    String::new()
-                },
-                unerased: if supports_timelines {
-                    truncate_failure_message(unerased)
-                } else {
-                    String::new()
-                },
-                has_replaced_secrets: *has_replaced_secrets
-                    && ctx.cluster.version >= ClusterInfo::VERSION_WITH_RENEWAL,
+                highest_saved_seal_epoch: before.highest_saved_seal_epoch.max(backup.seal_epoch),
+                deletion_problem: truncate_failure_message(deletion_problem),
+                unerased: truncate_failure_message(unerased),
+                has_replaced_secrets: *has_replaced_secrets,
                 ..before.without_failures()
             };
             let mut points = runs.restore_points.clone();
             points.retain(|name| !deleted.contains(name) && *name != backup.name);
-            points.extend(
-                progress
-                    .iter()
-                    .filter(|it| {
-                        it.supports_findings && it.timelines.own_timeline_id() == *timeline
-                    })
-                    .map(|_| backup.name.clone()),
-            );
+            if progress.timelines.own_timeline_id() == *timeline {
+                points.push(backup.name.clone());
+            }
             let runs = runs.with_restore_points(points);
             if runs.deletion_problem.is_empty() {
                 (runs, event)
@@ -442,7 +418,7 @@ pub fn record_backup_run(
         writer.put(RowId::singleton(), runs);
         if let BackupAttemptOutcome::Succeeded { backup, index, timeline, .. } = outcome
             // A former leader may finish an older backup late.
-            && let Some(progress) = progress.filter(|progress| progress.base.index <= *index)
+            && progress.base.index <= *index
             && progress.timelines.own_timeline_id() == *timeline
         {
             let base = BaseBackup { index: *index, name: backup.name.clone(), bytes: backup.bytes };
@@ -476,9 +452,7 @@ pub fn record_first_backup(
     let mut reader = DecisionReader::for_cluster(ctx);
     let runs =
         reader.find::<BackupRuns>(RowId::singleton())?.as_deref().cloned().unwrap_or_default();
-    if runs.highest_saved_seal_epoch >= Some(seal_epoch)
-        || ctx.cluster.version < ClusterInfo::VERSION_WITH_WARNINGS
-    {
+    if runs.highest_saved_seal_epoch >= Some(seal_epoch) {
         return Ok(None);
     }
     let event = EventDraft::by_cluster(Operation::CreateBackup)

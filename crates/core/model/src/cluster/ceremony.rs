@@ -26,8 +26,7 @@ use crate::{
     events::{EventDraft, facts},
     fresh::fresh_id,
     rows::{
-        FixedRoleState, IamPermissions, PrincipalKind, RoleTokensGeneration, StrictPermissions,
-        TokenRecord,
+        FixedRoleState, PrincipalKind, RoleTokensGeneration, TokenRecord,
         cluster::{ClusterInfo, RecordError},
         name_index::NameIndex,
         read::{DecryptedRow, ObservedRowVersion, ReadError, ReadSet, RowSource},
@@ -262,24 +261,9 @@ pub fn create_initial_state(
         reads.expect_absent(RowTable::Roles, RowId::role(role));
         reads.expect_absent(RowTable::RoleTokens, RowId::role(role));
     }
-    let is_strict = input.cluster.version >= ClusterInfo::VERSION_WITH_STRICT_PERMISSIONS;
-    if is_strict {
-        reads.expect_absent(RowTable::StrictPermissions, RowId::singleton());
-    }
-
-    let has_iam = input.cluster.version >= ClusterInfo::VERSION_WITH_IAM;
-    if has_iam {
-        reads.expect_absent(RowTable::IamPermissions, RowId::singleton());
-    }
 
     let mut writer = DecisionWriter::new(AccessProof::without_caller(), reads, input.applied);
     let issued_revision = writer.revision();
-    if is_strict {
-        writer.put(RowId::singleton(), StrictPermissions { since: input.node_time });
-    }
-    if has_iam {
-        writer.put(RowId::singleton(), IamPermissions { account: input.cluster.account.clone() });
-    }
     for role in Role::FIXED {
         let state = FixedRoleState { role, tokens_revoked_through: Revision::ABSENT };
         writer.put(RowId::role(role), state);
@@ -296,7 +280,7 @@ pub fn create_initial_state(
         expires: None,
         created_by: None,
         issued_revision,
-        // A member may run an older version that can't read this flag.
+        // The operator who runs `init` can keep a copy of the token.
         sole_holder: false,
         handed_over_by: None,
         lock_out_count: 0,

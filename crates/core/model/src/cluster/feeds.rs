@@ -32,6 +32,9 @@ pub struct AuditFeedState {
     pub row: FoundRow<AuditFeed>,
     /// Whether the feed is paused, because the cluster was restored after it was set.
     pub is_paused: bool,
+    /// Whether the feed waits until an administrator accepts its new event names. It keeps its
+    /// events meanwhile, like a feed that is slow.
+    pub is_held: bool,
 }
 
 impl AuditFeedState {
@@ -58,6 +61,7 @@ pub(super) fn read_audit_feeds(
         feeds.extend(row.map(|row| AuditFeedState {
             slot,
             is_paused: row.history != history,
+            is_held: crate::migration::is_feed_held(reader.ctx, &row.target.name),
             row,
         }));
     }
@@ -114,8 +118,6 @@ pub fn set_audit_feed(
         ("every_seconds", &every),
         ("begins", begins),
     ];
-    let event_names = target.event_names.map(|names| ("event_names", names.name()));
-    let values: Vec<_> = values.into_iter().chain(event_names).collect();
     let event =
         values.iter().fold(EventDraft::by_caller(caller, operation), |it, (name, value)| {
             it.parameter(*name, value)
@@ -149,11 +151,7 @@ pub fn set_audit_feed(
     }
     let mut writer = reader.finish_reading(proof);
     let (history, set_at) = (ctx.cluster.history, writer.revision());
-    // A script that replaces the feed must not change the event names that the receiver's rules
-    // match on.
-    let present = feeds.iter().find(|feed| feed.slot == slot);
-    let event_names = target.event_names.or(present.and_then(|feed| feed.row.target.event_names));
-    let target = FeedTarget { event_names, ..target.duplicate() };
+    let target = target.duplicate();
     writer.put(audit_feed_row_id(slot), AuditFeed { target, key, history, set_at, progress });
     Ok(writer.allow(event, ()))
 }

@@ -153,30 +153,22 @@ impl BackupProgress {
             LogCopyStep::LogTooLong if is_same_base && self.extra_backup.is_none() => {
                 self.require_backup(ExtraBackupReason::LongLog, now);
             }
-            LogCopyStep::Unreachable(_) if self.supports_timelines && !self.unreachable => {
-                self.unreachable = true
-            }
+            LogCopyStep::Unreachable(_) if !self.unreachable => self.unreachable = true,
             LogCopyStep::Listed(base) if is_same_base => {
                 self.unreachable = false;
                 self.base = base.clone();
             }
-            LogCopyStep::Fork(found)
-                if self.supports_timelines && self.timelines == seen.timelines =>
-            {
+            LogCopyStep::Fork(found) if self.timelines == seen.timelines => {
                 self.record_fork(found, time);
                 if found.next_timeline_id.is_some() {
                     self.failing = false;
                     self.start_over(ExtraBackupReason::Gap, now);
                 }
             }
-            LogCopyStep::RestorePoints { vanished, .. }
-                if self.supports_findings && is_same_base =>
-            {
+            LogCopyStep::RestorePoints { vanished, .. } if is_same_base => {
                 self.findings.vanished_restore_points += vanished.len() as u64;
             }
-            LogCopyStep::OtherWriter { timeline, audit_size }
-                if self.supports_findings && self.findings == seen.findings =>
-            {
+            LogCopyStep::OtherWriter { timeline, audit_size } if self.findings == seen.findings => {
                 self.record_other_writer(timeline, *audit_size, time);
             }
             _ => return false,
@@ -268,11 +260,10 @@ pub fn record_log_step(
     let history = ctx.cluster.history;
     let schedule = reader.find::<BackupSchedule>(RowId::singleton())?;
     let is_scheduled = schedule.is_some_and(|schedule| schedule.history == history);
-    let Some(progress) = BackupProgress::read(&mut reader)?
-        .filter(|present| is_scheduled && present.log_start == seen.log_start)
-    else {
+    let progress = BackupProgress::read(&mut reader)?;
+    if !is_scheduled || progress.log_start != seen.log_start {
         return Ok(None);
-    };
+    }
     // A schedule from before cluster version 15 stored no history id in this record.
     let mut progress = BackupProgress { history: Some(history), is_in_force: true, ..progress };
     let runs =
@@ -326,11 +317,10 @@ pub fn record_manual_backup(
     index: LogIndex,
 ) -> Result<Option<Decision>, ReadError> {
     let mut reader = DecisionReader::for_cluster(ctx);
-    let Some(progress) = BackupProgress::read(&mut reader)?
-        .filter(|progress_before| progress_before.manual_backup_index < index)
-    else {
+    let progress = BackupProgress::read(&mut reader)?;
+    if progress.manual_backup_index >= index {
         return Ok(None);
-    };
+    }
     let mut writer = reader.finish_reading(AccessProof::without_caller());
     BackupProgress {
         newest_backup_index: progress.newest_backup_index.max(index),

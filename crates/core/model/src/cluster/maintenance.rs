@@ -1,5 +1,5 @@
-//! Cluster maintenance: rotating and dropping keyring epochs, raising the cluster version, and
-//! recording actions that change no row.
+//! Cluster maintenance: rotating and dropping keyring epochs, and recording actions that change no
+//! row.
 
 use strongroom_audit::{AuditFact, Operation};
 use strongroom_base::{BarrierEpoch, Revision, UnixMillis, limits};
@@ -82,6 +82,17 @@ pub fn rotate_barrier(
         event,
         permit_on_account(&mut reader, caller, Operation::RotateBarrier)?
     );
+    finish_rotation(reader, proof, event, rotate)
+}
+
+/// Completes the decision to rotate the barrier, after its access check.
+pub(crate) fn finish_rotation(
+    mut reader: DecisionReader<'_>,
+    proof: AccessProof,
+    event: EventDraft,
+    rotate: impl FnOnce(Revision) -> Result<RotatedKeyring, Refusal>,
+) -> Result<DecisionOutcome<(BarrierEpoch, BarrierEpoch)>, ReadError> {
+    let ctx = reader.ctx;
     reader.expect_plain(PlainName::Cluster, ctx.cluster_revision);
     // Events archived from now on can be read only with the new audit key, so a backup that
     // contains it becomes due.
@@ -132,19 +143,6 @@ pub fn record_console_login(
         EventDraft::by_caller(caller, Operation::ConsoleLogin),
         (),
     )
-}
-
-/// Raises the cluster version. Call this only once every member supports the new version.
-#[must_use]
-pub fn upgrade_cluster(ctx: &DecisionContext<'_>, version: u32) -> Decision {
-    let mut reader = DecisionReader::for_cluster(ctx);
-    reader.expect_plain(PlainName::Cluster, ctx.cluster_revision);
-    let mut writer = reader.finish_reading(AccessProof::without_caller());
-    let raised =
-        ctx.cluster.with_raised_version(version).with_journal_start(ctx.cluster, ctx.now());
-    writer.put_plain(PlainName::Cluster, raised.encode());
-    let event = EventDraft::by_cluster(Operation::UpgradeCluster);
-    writer.finish(event.fact(facts::cluster_version(version)))
 }
 
 /// Removes a barrier or audit epoch from the keyring, if nothing is still encrypted under it.

@@ -386,7 +386,7 @@ mod tests {
             history: HistoryId::from_bytes([2; 16]),
             earlier_histories: Vec::new(),
             sealed_ms: 0,
-            skipped_aws_event_names: false,
+            migration: <_>::default(),
             journal_since_ms: 0,
             renewal: None,
             exposed_cas: Vec::new(),

@@ -19,7 +19,7 @@ impl Refusal {
             Self::MalformedGrant(_) | Self::BeyondTeam(_) => Reason::InvalidArgument,
             Self::PolicyExists => Reason::PolicyExists,
             Self::IdentityProviderExists => Reason::IdentityProviderExists,
-            Self::SettingIsOff(_) => Reason::Unsupported,
+            Self::HeldByMigration => Reason::Unsupported,
             Self::PolicyNotFound | Self::PolicyVersionNotFound | Self::InlinePolicyNotFound => {
                 Reason::PolicyNotFound
             }
@@ -52,9 +52,7 @@ impl Refusal {
             Self::IncorrectKey => Reason::IncorrectKey,
             Self::IdempotencyMismatch => Reason::IdempotencyMismatch,
             Self::PrincipalNotFound | Self::PrincipalGone { .. } => Reason::PrincipalNotFound,
-            Self::PrincipalExists | Self::PrincipalDeleted | Self::NameNotReused => {
-                Reason::PrincipalExists
-            }
+            Self::PrincipalExists | Self::NameNotReused => Reason::PrincipalExists,
             Self::PrincipalInUse | Self::PrincipalHasObjects => Reason::PrincipalInUse,
             Self::Kmip(failure) => kmip_reason_and_class(failure.cause).0,
             Self::AccessKeyNotFound => Reason::AccessKeyNotFound,
@@ -141,7 +139,6 @@ impl Refusal {
             | Self::PolicyExists
             | Self::IdentityProviderExists
             | Self::PrincipalExists
-            | Self::PrincipalDeleted
             | Self::NameNotReused
             | Self::BoundaryExists
             | Self::ReplicaExists
@@ -170,7 +167,7 @@ impl Refusal {
             | Self::PolicyInUse { .. }
             | Self::GroupInUse
             | Self::PolicyVersionInUse
-            | Self::SettingIsOff(_)
+            | Self::HeldByMigration
             | Self::PrincipalInUse
             | Self::PrincipalHasObjects
             | Self::ApprovalRequired { .. }

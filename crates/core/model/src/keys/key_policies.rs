@@ -16,7 +16,6 @@ use crate::{
         rights::{
             AccessRequest, AccessTarget, CallerPolicies, RequestDetail, read_key_if_permitted,
         },
-        strict::enforce_if_strict,
     },
     decision::{DecisionOutcome, DecisionReader, ReadOutcome, or_refuse},
     decision_context::DecisionContext,
@@ -74,17 +73,6 @@ impl NewKeyPolicy {
         RequestDetail::bypass_lockout_check(self.bypasses_lockout_check)
     }
 
-    /// Checks that this policy has no ineffective restriction that `before` lacks. Only a strict
-    /// cluster refuses, because programs create keys from templates that earlier releases accepted.
-    pub(crate) fn check_as_replacement(
-        &self,
-        reader: &mut DecisionReader<'_>,
-        key: KeyId,
-        before: Option<&KeyPolicy>,
-    ) -> Result<Result<(), Refusal>, ReadError> {
-        enforce_if_strict(reader, self.check_restrictions(key, before))
-    }
-
     /// Returns whether a statement restricts less than it appears to.
     #[must_use]
     pub fn has_ineffective_restriction(&self, key: KeyId) -> bool {
@@ -92,7 +80,11 @@ impl NewKeyPolicy {
     }
 
     /// Refuses a new or changed statement that restricts less than it appears to.
-    fn check_restrictions(&self, key: KeyId, before: Option<&KeyPolicy>) -> Result<(), Refusal> {
+    pub(crate) fn check_restrictions(
+        &self,
+        key: KeyId,
+        before: Option<&KeyPolicy>,
+    ) -> Result<(), Refusal> {
         let before = before.map(|before| &before.document);
         self.parsed_policy.check_as_replacement(before)?;
         let refusal =
@@ -199,7 +191,7 @@ pub fn put_key_policy(
     let id = RowId::key(key.id);
     let row = policy.to_row(&mut reader)?;
     let before = reader.find::<KeyPolicy>(id)?;
-    if let Err(refusal) = policy.check_as_replacement(&mut reader, key.id, before.as_deref())? {
+    if let Err(refusal) = policy.check_restrictions(key.id, before.as_deref()) {
         return Ok(reader.refuse(event, refusal));
     }
     let request = ChangeRequest::new(OPERATION)

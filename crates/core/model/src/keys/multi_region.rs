@@ -147,9 +147,7 @@ pub fn replicate_key(
     }
     if let Some(policy) = replica.as_ref().and_then(|(replica, _)| replica.policy.as_ref()) {
         let primary_policy = reader.find::<KeyPolicy>(RowId::key(key.id))?;
-        if let Err(refusal) =
-            policy.check_as_replacement(&mut reader, key.id, primary_policy.as_deref())?
-        {
+        if let Err(refusal) = policy.check_restrictions(key.id, primary_policy.as_deref()) {
             return Ok(reader.refuse(event, refusal));
         }
     }

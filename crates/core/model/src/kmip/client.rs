@@ -24,7 +24,6 @@ use crate::{
     hold,
     rows::{
         KmipObject, KmipSecret, KmipWithdrawal,
-        cluster::ClusterInfo,
         read::{FoundRow, ReadError},
         tables::RowId,
     },
@@ -175,10 +174,9 @@ fn destroy_or_withdraw(
         .with("user", &caller.principal.name)
         .with("object", destroyed.id)
         .with("names", Vec::from_iter(destroyed.content.names()).join(", "));
-    let can_withdraw = reader.ctx.cluster.version >= ClusterInfo::VERSION_WITH_KMIP_WITHDRAWAL;
     Ok(match require_approval(reader, caller, request)? {
         Ok(()) => Ok(destroyed),
-        Err(Refusal::ApprovalRequired { .. } | Refusal::LimitExceeded(_)) if can_withdraw => {
+        Err(Refusal::ApprovalRequired { .. } | Refusal::LimitExceeded(_)) => {
             let withdrawal = Some(KmipWithdrawal { change: reader.defer_approval() });
             Ok(KmipObject { deletion: None, withdrawal, ..destroyed })
         }

@@ -15,7 +15,6 @@ use crate::{
     access::{
         AuthenticatedCaller,
         entities::IamEntity,
-        iam::has_iam_permissions,
         rights::{AccessRequest, AccessTarget, CallerPolicies, LoadedPolicy, require_fixed_role},
         simulate::{operation_of, simulated_caller},
     },
@@ -117,13 +116,10 @@ impl Identity {
         entity: IamEntity<'_>,
     ) -> Result<Paths, ReadError> {
         let (mut reader, unchanged) = (DecisionReader::for_cluster(ctx), &Premise::default());
-        let mut paths = Vec::new();
-        if has_iam_permissions(&mut reader)? {
-            let resource = entity.to_resource(&mut reader, &self.caller)?;
-            paths = self.paths(ctx, action, AccessTarget::Iam(&resource), unchanged)?;
-            if paths.is_empty() || !resource.is_reserved {
-                return Ok(paths);
-            }
+        let resource = entity.to_resource(&mut reader, &self.caller)?;
+        let mut paths = self.paths(ctx, action, AccessTarget::Iam(&resource), unchanged)?;
+        if paths.is_empty() || !resource.is_reserved {
+            return Ok(paths);
         }
         for counterpart in action.counterparts() {
             paths = self.paths(ctx, *counterpart, AccessTarget::Account, unchanged)?;

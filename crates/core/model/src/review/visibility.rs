@@ -8,7 +8,7 @@ use crate::{
     access::{
         AuthenticatedCaller,
         entities::IamEntity,
-        iam::{has_iam_permissions, permit_iam},
+        iam::permit_iam,
         listing::{KeyReadScope, ListScope},
         rights::{
             AccessRequest, AccessTarget, CallerPolicies, check_operation_allowed, require_no_denial,
@@ -16,7 +16,7 @@ use crate::{
     },
     decision::{DecisionReader, ReadOutcome, or_return},
     decision_context::DecisionContext,
-    errors::Refusal,
+    migration::require_iam_released,
     references::KeyReference,
     rows::{Principal, read::ReadError},
 };
@@ -59,9 +59,8 @@ impl<'a> Reviewer<'a> {
                 return Ok(Err(refusal));
             }
         }
-        // Otherwise an existing policy with `strongroom:List*` would start to allow this search.
-        if !simulates_all && !has_iam_permissions(&mut reader)? {
-            return Ok(Err(Refusal::SettingIsOff("iam")));
+        if !simulates_all {
+            or_return!(require_iam_released(&mut reader, caller)?);
         }
         Ok(Ok(Self {
             ctx,
@@ -75,7 +74,7 @@ impl<'a> Reviewer<'a> {
 
     /// Whether the reviewer may list the users of a key.
     pub(super) fn may_review(&self, key: &KeyReference) -> Result<bool, ReadError> {
-        Ok(has_iam_permissions(&mut DecisionReader::for_cluster(self.ctx))?
+        Ok(require_iam_released(&mut DecisionReader::for_cluster(self.ctx), self.caller)?.is_ok()
             && KeyReadScope::new(self.ctx, self.caller, Operation::ListKeyUsers, Some(key))?
                 .is_ok())
     }

@@ -13,10 +13,7 @@ use super::{
 };
 use crate::{
     Role,
-    rows::{
-        cluster::{ClusterInfo, RecordError},
-        tables::RowId,
-    },
+    rows::{cluster::RecordError, tables::RowId},
 };
 
 /// A user or an IAM role. Has no `Debug`, so that names stay out of traces.
@@ -393,13 +390,11 @@ impl PrincipalAttachments {
     }
 
     /// Returns a copy without `role`, or `None` if nothing changes. The role is recorded as
-    /// detached if the cluster version supports that.
-    pub(crate) fn without_role(&self, role: Role, cluster: &ClusterInfo) -> Option<Self> {
+    /// detached.
+    pub(crate) fn without_role(&self, role: Role) -> Option<Self> {
         let mut changed = self.clone();
         changed.roles.retain(|(attached, _)| *attached != role);
-        if cluster.version >= ClusterInfo::VERSION_WITH_DETACHED_ROLES {
-            changed.detached.insert(role);
-        }
+        changed.detached.insert(role);
         (changed != *self).then(|| changed.with_next_generation())
     }
 

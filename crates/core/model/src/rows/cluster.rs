@@ -9,11 +9,13 @@ use strongroom_base::{
     AccountId, AuditSequence, BarrierEpoch, CertificateId, ClusterId, HistoryId, KeyId, Region,
     Revision, SealEpoch, UnixMillis,
 };
-use strongroom_operations::EventNames;
 use strongroom_store_proto as format;
 use strongroom_store_proto::{FormatError, store};
 
-use crate::rows::{Principal, PrincipalKind, partition::Partition};
+use crate::{
+    migration::MigrationState,
+    rows::{Principal, PrincipalKind, partition::Partition},
+};
 
 /// The cluster's identity, version and history, as stored in the plain record `CLUSTER`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,15 +32,14 @@ pub struct ClusterInfo {
     pub region: Region,
     /// The partition that appears in ARNs.
     pub partition: Partition,
-    /// The cluster version, which every member is known to understand. Starts at 1.
+    /// The cluster version. A program that does not know it stops.
     pub version: u32,
     /// The public key that verifies the batches signed by unsealed members (Ed25519, RFC 8032).
     pub batch_public_key: [u8; 32],
     /// When all nodes were last sealed together, in Unix milliseconds, or 0 if never.
     pub sealed_ms: u64,
-    /// Whether the cluster was upgraded from release 0.9.0 or earlier without ever running 0.10.0,
-    /// so that its feeds never sent AWS's event names.
-    pub skipped_aws_event_names: bool,
+    /// How far the migration from an earlier release has got, and what it holds back.
+    pub migration: MigrationState,
     /// When the journal of changes started, in Unix milliseconds, or 0 if it is as old as the
     /// cluster.
     pub journal_since_ms: u64,
@@ -109,125 +110,7 @@ pub struct ClusterConfigMismatch {
 
 impl ClusterInfo {
     /// The newest cluster version that this program understands.
-    pub const VERSION_KNOWN: u32 = 24;
-    /// The first cluster version with restored clusters, and with unsigned audit records of
-    /// backups.
-    pub const VERSION_WITH_BACKUPS: u32 = 2;
-    /// The first cluster version in which members can join and leave.
-    pub const VERSION_WITH_MEMBERS: u32 = 2;
-    /// The first cluster version with policies, groups, grants and the fixed role `policy`.
-    pub const VERSION_WITH_POLICIES: u32 = 3;
-    /// The first cluster version with access keys, logins by certificate, and roles that callers
-    /// assume.
-    pub const VERSION_WITH_SESSIONS: u32 = 4;
-    /// The first cluster version in which changes can require a second person's approval.
-    pub const VERSION_WITH_APPROVALS: u32 = 5;
-    /// The first cluster version with multi-Region keys.
-    pub const VERSION_WITH_MULTI_REGION: u32 = 6;
-    /// The first cluster version in which the root key and its shares can be replaced.
-    pub const VERSION_WITH_REKEY: u32 = 7;
-    /// The first cluster version with S3 gateways.
-    pub const VERSION_WITH_OBJECTS: u32 = 7;
-    /// The first cluster version in which batches and Raft log entries need no SHA-256 (ADR 0053).
-    pub const VERSION_WITH_FAST_HASHES: u32 = 9;
-    /// The first cluster version with IAM paths, strict permissions, additional session limits, and
-    /// decisions that depend on when a key was last used (ADR 0056).
-    pub const VERSION_WITH_STRICT_PERMISSIONS: u32 = 10;
-    /// The first cluster version that records which shares open the latest backup, and whether
-    /// older backups were deleted (ADR 0057).
-    pub const VERSION_WITH_WARNINGS: u32 = 11;
-    /// The first cluster version in which audit events can be archived and pruned (ADR 0058).
-    pub const VERSION_WITH_RETENTION: u32 = 12;
-    /// The first cluster version that records share holders, unsealers and maintenance windows (ADR
-    /// 0059).
-    pub const VERSION_WITH_CUSTODY: u32 = 12;
-    /// The first cluster version with KMIP objects, and with SSH signatures and certificates (ADRs
-    /// 0062 and 0063).
-    pub const VERSION_WITH_KMIP_AND_SSH: u32 = 13;
-    /// The first cluster version that records which fixed roles were detached from a user (ADR
-    /// 0066).
-    pub const VERSION_WITH_DETACHED_ROLES: u32 = 14;
-    /// The first cluster version that tracks which key material is in backups, and can copy the
-    /// Raft log continuously (ADR 0067).
-    pub const VERSION_WITH_CONTINUOUS_BACKUP: u32 = 15;
-    /// The first cluster version in which one commit seals all nodes (ADR 0068), and ceremonies can
-    /// be cancelled.
-    pub const VERSION_WITH_CLUSTER_SEAL: u32 = 16;
-    /// The first cluster version in which certificates and a single user's sessions can be revoked
-    /// (ADR 0070).
-    pub const VERSION_WITH_REVOCATIONS: u32 = 16;
-    /// The first cluster version whose audit events include their request, token and certificate
-    /// (ADR 0071).
-    pub const VERSION_WITH_REQUESTS: u32 = 16;
-    /// The first cluster version with IAM permissions, inline policies, policy versions and reused
-    /// names.
-    pub const VERSION_WITH_IAM: u32 = 17;
-    /// The first cluster version in which deleting a destroyed KMIP object can be pending approval
-    /// (ADR 0080).
-    pub const VERSION_WITH_KMIP_WITHDRAWAL: u32 = 18;
-    /// The first cluster version in which every node reports the generation of a key's name.
-    pub const VERSION_WITH_NAME_GENERATIONS: u32 = 18;
-    /// The first cluster version in which an audit feed can choose its event names (ADR 0085).
-    pub const VERSION_WITH_EVENT_NAMES: u32 = 19;
-    /// The first cluster version in which a fork among backups starts a new timeline (branch), and
-    /// a single key can be restored from a backup (ADRs 0086 and 0087).
-    pub const VERSION_WITH_BRANCHES: u32 = 20;
-
-    /// The first cluster version with the journal of changes, lock-outs and digests of signed
-    /// messages (ADRs 0088 and 0089).
-    pub const VERSION_WITH_JOURNAL: u32 = 21;
-    /// The first cluster version in which risks can be accepted, and listed certificates name their
-    /// CA (ADR 0090).
-    pub const VERSION_WITH_CHECKLIST: u32 = 22;
-    /// The first cluster version in which identity providers can have extended names (ADR 0092), a
-    /// lock-out records whether a team set it, and a session distinguishes its policies from later
-    /// ones with the same names.
-    pub const VERSION_WITH_EXTENDED_NAMES: u32 = 23;
-    /// The first cluster version in which a rekey renews the keyring, sessions have their own keys,
-    /// and key versions can be retired (ADRs 0105 and 0106).
-    pub const VERSION_WITH_RENEWAL: u32 = 24;
-    /// The first version that records forks as gaps of the audit log, other writers in the backup
-    /// location, and the restore points of the schedule.
-    pub const VERSION_WITH_BACKUP_FINDINGS: u32 = 24;
-    /// The first version that records which addresses and CAs each share holder knows (ADR 0110).
-    pub const VERSION_WITH_HOLDER_FILES: u32 = 24;
-
-    /// Whether the cluster version has reached [`ClusterInfo::VERSION_WITH_JOURNAL`].
-    #[must_use]
-    pub fn has_journal(&self) -> bool {
-        self.version >= Self::VERSION_WITH_JOURNAL
-    }
-
-    /// Records `now` as the start of the journal of changes, if this version has a journal and
-    /// `earlier` had none.
-    #[must_use]
-    pub fn with_journal_start(self, earlier: &Self, now: UnixMillis) -> Self {
-        let begins = self.has_journal() && !earlier.has_journal();
-        if begins { Self { journal_since_ms: now.0, ..self } } else { self }
-    }
-
-    /// Returns the event names for an audit feed that has not chosen any: the ones that its
-    /// receiver has seen so far.
-    #[must_use]
-    pub fn default_event_names(&self) -> EventNames {
-        // Version 1 is excluded: it had no feeds, and a new cluster also has that version while a
-        // member is absent.
-        let is_before_aws_names = (2..=Self::VERSION_WITH_KMIP_AND_SSH).contains(&self.version);
-        if is_before_aws_names || self.skipped_aws_event_names {
-            EventNames::Strongroom
-        } else {
-            EventNames::Aws
-        }
-    }
-
-    /// Returns a copy of the record with a higher cluster version.
-    #[must_use]
-    pub fn with_raised_version(&self, version: u32) -> Self {
-        // Leave the flag unset at older versions, whose members could not read it.
-        let skipped_aws_event_names = version >= Self::VERSION_WITH_EVENT_NAMES
-            && self.default_event_names() == EventNames::Strongroom;
-        Self { version, skipped_aws_event_names, ..self.clone() }
-    }
+    pub const VERSION_KNOWN: u32 = 25;
 
     /// Returns the history that the encryption of a row with this revision is bound to.
     #[must_use]
@@ -262,11 +145,7 @@ impl ClusterInfo {
             highest_node,
             exposed_audit_key: None,
         });
-        Self {
-            history: new_history,
-            earlier_histories,
-            ..self.with_raised_version(Self::VERSION_KNOWN)
-        }
+        Self { history: new_history, earlier_histories, ..self.clone() }
     }
 
     /// Records the highest node id among the members of the history that ended last.
@@ -350,7 +229,7 @@ impl ClusterInfo {
     /// Encodes the plain record.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        format::encode(&store::ClusterRecord {
+        let mut record = store::ClusterRecord {
             cluster_id: self.id.as_bytes().to_vec(),
             history_id: self.history.as_bytes().to_vec(),
             account: self.account.as_str().to_owned(),
@@ -367,13 +246,16 @@ impl ClusterInfo {
             exposed_ca_ids: self.exposed_cas.iter().map(|id| id.0).collect(),
             sealed_ms: self.sealed_ms,
             journal_since_ms: self.journal_since_ms,
-            skipped_aws_event_names: self.skipped_aws_event_names,
+
             renewal: self.renewal.map(|renewal| store::KeyringRenewal {
                 seal_epoch: renewal.seal_epoch.0,
                 barrier_epoch: renewal.barrier_epoch.0,
                 sessions_end_ms: renewal.sessions_end.0,
             }),
-        })
+            ..store::ClusterRecord::default()
+        };
+        self.migration.write_to(&mut record);
+        format::encode(&record)
     }
 
     /// Decodes the plain record.
@@ -389,7 +271,7 @@ impl ClusterInfo {
             exposed_cas: record.exposed_ca_ids.iter().copied().map(CertificateId).collect(),
             sealed_ms: record.sealed_ms,
             journal_since_ms: record.journal_since_ms,
-            skipped_aws_event_names: record.skipped_aws_event_names,
+            migration: MigrationState::from_record(&record),
             renewal: record.renewal.map(|renewal| KeyringRenewal {
                 seal_epoch: SealEpoch(renewal.seal_epoch),
                 barrier_epoch: BarrierEpoch(renewal.barrier_epoch),
@@ -482,7 +364,7 @@ mod tests {
             history: HistoryId::from_bytes([2; 16]),
             earlier_histories: Vec::new(),
             sealed_ms: 0,
-            skipped_aws_event_names: false,
+            migration: <_>::default(),
             journal_since_ms: 0,
             renewal: None,
             exposed_cas: Vec::new(),
@@ -503,30 +385,6 @@ mod tests {
         let mut longer = cluster().encode();
         longer.extend_from_slice(&[0x78, 1]);
         assert!(ClusterInfo::decode(&longer).is_err());
-    }
-
-    #[test]
-    fn feeds_keep_the_event_names_of_the_release_that_a_cluster_comes_from() {
-        use EventNames::{Aws, Strongroom};
-        for (version, names) in [(1, Aws), (9, Strongroom), (13, Strongroom), (14, Aws), (18, Aws)]
-        {
-            let before = ClusterInfo { version, ..cluster() };
-            let restored = before.restored(HistoryId::from_bytes([9; 16]), Revision(1), 1);
-            for cluster in [
-                before.with_raised_version(19),
-                before.with_raised_version(19).with_raised_version(20),
-                restored,
-                before,
-            ] {
-                let stored = ClusterInfo::decode(&cluster.encode()).unwrap();
-                assert_eq!(stored.default_event_names(), names, "from {version}");
-            }
-        }
-        assert!(
-            !ClusterInfo { version: 13, ..cluster() }
-                .with_raised_version(18)
-                .skipped_aws_event_names
-        );
     }
 
     #[test]

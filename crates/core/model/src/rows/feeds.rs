@@ -2,7 +2,6 @@
 
 use strongroom_base::{HistoryId, KeyId, Revision};
 use strongroom_crypto::SecretBytes;
-use strongroom_operations::EventNames;
 use strongroom_store_proto::{self as format, store};
 
 use super::ObjectStoreAccess;
@@ -24,9 +23,9 @@ pub struct FeedTarget {
     pub client_identity: SecretBytes,
     /// The interval between deliveries that are not full.
     pub every_ms: u64,
-    /// Whether delivered audit events have AWS's names or Strongroom's. With `None`, the feed uses
-    /// the cluster's default.
-    pub event_names: Option<EventNames>,
+    /// The choice of event names in releases up to 0.12.0: `aws`, `strongroom`, or empty for the
+    /// cluster's default. Only those releases and the migration read it.
+    pub stored_event_names: String,
 }
 
 /// The delivery position of an audit feed, and its current problem.
@@ -67,7 +66,7 @@ impl FeedTarget {
             access: self.access.duplicate(),
             client_identity: self.client_identity.duplicate(),
             every_ms: self.every_ms,
-            event_names: self.event_names,
+            stored_event_names: self.stored_event_names.clone(),
         }
     }
 }
@@ -81,7 +80,7 @@ impl AuditFeed {
             access,
             client_identity,
             every_ms,
-            event_names,
+            stored_event_names,
         } = self.target.duplicate();
         let row = store::AuditFeedRow {
             name,
@@ -94,7 +93,7 @@ impl AuditFeed {
             ca: access.ca,
             access_key_id: access.access_key_id,
             every_ms,
-            event_names: event_names.map_or("", EventNames::name).to_owned(),
+            event_names: stored_event_names,
             history_id: self.history.as_bytes().to_vec(),
             set_at: self.set_at.0,
             next_sequence: self.progress.next_sequence,
@@ -123,11 +122,6 @@ impl AuditFeed {
         } = row;
         let secret_access_key = SecretBytes::take_from(row.secret);
         let client_identity = SecretBytes::take_from(row.client_identity);
-        let unknown = RecordError::Field { record: "AuditFeedRow", field: "event_names" };
-        let event_names = match row.event_names.as_str() {
-            "" => None,
-            name => Some(EventNames::from_name(name).ok_or(unknown)?),
-        };
         let access = ObjectStoreAccess { endpoint, region, ca, access_key_id, secret_access_key };
         Ok(Self {
             target: FeedTarget {
@@ -137,7 +131,7 @@ impl AuditFeed {
                 access,
                 client_identity,
                 every_ms,
-                event_names,
+                stored_event_names: row.event_names,
             },
             key: (!row.key_id.is_empty())
                 .then(|| format::key_id("key_id", &row.key_id))

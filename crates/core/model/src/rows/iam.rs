@@ -14,8 +14,8 @@ use super::{
 };
 use crate::rows::cluster::{ClusterInfo, RecordError};
 
-/// A marker row that exists while IAM permissions are turned on, so that policies decide who can
-/// manage individual users, roles, groups and policies.
+/// The marker row by which releases up to 0.12.0 stored that *IAM permissions* were on. Only the
+/// migration reads it.
 #[derive(Clone)]
 pub struct IamPermissions {
     /// The account for which IAM permissions are turned on.
@@ -23,12 +23,10 @@ pub struct IamPermissions {
 }
 
 impl IamPermissions {
-    /// Encodes the marker row that exists while IAM permissions are turned on.
     pub(super) fn encode(&self) -> Vec<u8> {
         format::encode(&store::IamPermissionsRow { account: self.account.to_string() })
     }
 
-    /// Decodes the marker row that exists while IAM permissions are turned on.
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
         const ROW: &str = "IamPermissionsRow";
         let row: store::IamPermissionsRow = format::decode(ROW, bytes)?;

@@ -111,9 +111,8 @@ pub struct IdentityProvider {
     /// The certificate thumbprints that AWS IAM clients have set. No certificate is trusted because
     /// of them.
     pub thumbprints: Vec<String>,
-    /// Whether trust policies can use the provider's name with its trailing slash, and refer to
-    /// nested claims (ADR 0092).
-    pub extended_names: bool,
+    /// The setting *extended names* of releases up to 0.12.0. Only they and the migration read it.
+    pub(crate) stored_extended_names: bool,
     /// The claims without which a token is refused.
     pub required_claims: BTreeSet<String>,
     /// Whether the provider is off, because an attacker may have created or changed it. Replacing its
@@ -124,7 +123,7 @@ pub struct IdentityProvider {
 impl IdentityProvider {
     /// Whether the provider's name with a trailing slash also refers to this provider.
     pub(crate) fn is_named_with_slash(&self) -> bool {
-        self.extended_names && self.issuer.ends_with('/')
+        self.issuer.ends_with('/')
     }
     /// Returns the size of the encoded row in bytes, before encryption.
     pub(crate) fn encoded_len(&self) -> usize {
@@ -139,7 +138,7 @@ impl IdentityProvider {
             ca: self.ca.clone(),
             tags: stored_tags(&self.tags),
             thumbprints: self.thumbprints.clone(),
-            extended_names: self.extended_names,
+            extended_names: self.stored_extended_names,
             unconfirmed: self.unconfirmed,
             required_claims: self.required_claims.iter().cloned().collect(),
             created_ms: self.created.0,
@@ -156,7 +155,7 @@ impl IdentityProvider {
             ca: row.ca,
             tags: decode_tags(ROW, row.tags)?,
             thumbprints: row.thumbprints,
-            extended_names: row.extended_names,
+            stored_extended_names: row.extended_names,
             unconfirmed: row.unconfirmed,
             required_claims: decode_sorted_names(ROW, "required_claims", row.required_claims)?,
             created: UnixMillis(row.created_ms),

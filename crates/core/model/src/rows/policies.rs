@@ -168,8 +168,8 @@ impl AttachmentCount {
     }
 }
 
-/// A marker row that exists while strict permissions are on. A request parameter that requires a
-/// second action then needs an explicit `Allow` for that action.
+/// The marker row by which releases up to 0.12.0 stored that *strict permissions* were on. Only the
+/// migration reads it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StrictPermissions {
     /// When strict permissions were turned on, by the deciding node's clock.
@@ -177,12 +177,10 @@ pub struct StrictPermissions {
 }
 
 impl StrictPermissions {
-    /// Encodes the marker row that exists while strict permissions are on.
     pub(super) fn encode(self) -> Vec<u8> {
         format::encode(&store::StrictPermissionsRow { since_ms: self.since.0 })
     }
 
-    /// Decodes the marker row that exists while strict permissions are on.
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
         let row: store::StrictPermissionsRow = format::decode("StrictPermissionsRow", bytes)?;
         Ok(Self { since: UnixMillis(row.since_ms) })

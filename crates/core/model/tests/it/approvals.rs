@@ -4,9 +4,9 @@ use strongroom_audit::{Operation, Reason};
 use strongroom_base::{ChangeId, NodeId};
 use strongroom_crypto::TokenSecret;
 use strongroom_model::{
-    AliasName, ApprovalRule, AssumeRole, AuthenticatedCaller, ClusterInfo, CreateToken,
-    DecisionContext, DecisionOutcome, DesiredMemberList, EntityOptions, GroupName, MemberChange,
-    NewKeyPolicy, ParsedPolicy, PolicyHolder, PolicyName, PresentedCredentials, PrincipalName,
+    AliasName, ApprovalRule, AssumeRole, AuthenticatedCaller, CreateToken, DecisionContext,
+    DecisionOutcome, DesiredMemberList, EntityOptions, GroupName, MemberChange, NewKeyPolicy,
+    ParsedPolicy, PolicyHolder, PolicyName, PresentedCredentials, PrincipalName,
     PrincipalReference, ReadError, Refusal, Role, RoleSettings, ScheduleKeyDeletion, SessionName,
     approve_change, assume_role, attach_policy, attach_role, authenticate, change_members,
     change_membership, create_access_key, create_alias, create_group, create_role, create_token,
@@ -40,7 +40,6 @@ fn document(text: &str) -> ParsedPolicy {
 /// A cluster with the rule, and two administrators.
 fn two_persons() -> (World, TokenSecret, TokenSecret) {
     let (mut world, root) = World::new();
-    world.now.cluster.version = ClusterInfo::VERSION_KNOWN;
     let ann = world.token(&root, "ann", Role::Administrator, 0);
     let ann = world.renew(&ann);
     world.with_approval(&root, &ann, |ctx, by, _| set_approval_rule(ctx, by, rule())).unwrap();
@@ -103,7 +102,6 @@ impl World {
 #[test]
 fn nobody_turns_the_rule_on_or_off_alone() {
     let (mut world, root) = World::new();
-    world.now.cluster.version = ClusterInfo::VERSION_KNOWN;
     let set = |rule| {
         move |ctx: &DecisionContext<'_>, by: &AuthenticatedCaller, _: &mut Counter| {
             set_approval_rule(ctx, by, rule)
@@ -434,7 +432,7 @@ fn whatever_gives_access_needs_a_second_person() {
                     named,
                     &["a".to_owned()].into(),
                     ("", ""),
-                    (None, None),
+                    None,
                 ))
             }),
         ),

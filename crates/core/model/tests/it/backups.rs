@@ -4,9 +4,9 @@ use strongroom_audit::{LeafOutcome, Operation, Reason};
 use strongroom_base::{LogIndex, NodeId, SealEpoch, UnixMillis};
 use strongroom_crypto::{SecretBytes, TokenSecret};
 use strongroom_model::{
-    BackupAttemptOutcome, ClusterInfo, LastBackup, ObjectStoreAccess, Refusal, Role,
-    ScheduledBackups, SetBackupSchedule, record_backup_run, remove_backup_schedule,
-    scheduled_backups, set_backup_schedule,
+    BackupAttemptOutcome, LastBackup, ObjectStoreAccess, Refusal, Role, ScheduledBackups,
+    SetBackupSchedule, record_backup_run, remove_backup_schedule, scheduled_backups,
+    set_backup_schedule,
 };
 use strongroom_state::TransactionVerdict;
 
@@ -82,7 +82,6 @@ fn only_administrators_set_and_remove_the_schedule() {
 #[test]
 fn a_failure_delays_the_next_attempt_ever_longer_but_never_the_date() {
     let (mut world, root) = World::new();
-    world.now.cluster.version = ClusterInfo::VERSION_KNOWN;
     set(&mut world, &root, "s3://b").unwrap();
     let schedule = scheduled(&world);
     let set = schedule.schedule.set_at;

@@ -321,17 +321,3 @@ fn a_decision_taken_twice_is_admitted_once_where_it_writes() {
         assert_eq!(verdicts, [TransactionVerdict::Admitted, second], "{what}");
     }
 }
-
-#[test]
-fn a_decision_by_an_older_cluster_version_is_superseded() {
-    let (mut world, root) = World::new();
-    let key = key_ref(world.key(&root));
-    let app = world.token(&root, "app", Role::User, 0);
-    let lagging = world.data_key(&app, &key, &[]);
-
-    let upgrade = strongroom_model::upgrade_cluster(&world.now.context(), 2);
-    assert_eq!(world.propose(&upgrade), TransactionVerdict::Admitted);
-    assert_eq!(world.propose(&lagging.decision), TransactionVerdict::Superseded);
-    let again = world.data_key(&app, &key, &[]);
-    assert_eq!(world.propose(&again.decision), TransactionVerdict::Admitted);
-}

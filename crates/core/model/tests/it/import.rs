@@ -6,11 +6,10 @@ use strongroom_audit::Operation;
 use strongroom_base::{KeyId, KeyVersion, UnixMillis, limits};
 use strongroom_crypto::{KeyMaterial, KeySpec, KeyUsage, TokenSecret, WrappingAlgorithm};
 use strongroom_model::{
-    AuthenticatedCaller, ClusterInfo, CreateKey, DecisionContext, DecryptRequest,
-    EnableKeyRotation, GetParametersForImport, ImportKeyMaterial, KeyState, KeyStateRule, KeyTask,
-    QuotaKind, Refusal, Role, RowTable, approve_change, cancel_key_deletion, decrypt, disable_key,
-    enable_key, enable_key_rotation, import_key_material, set_approval_rule, state_after,
-    state_rules,
+    AuthenticatedCaller, CreateKey, DecisionContext, DecryptRequest, EnableKeyRotation,
+    GetParametersForImport, ImportKeyMaterial, KeyState, KeyStateRule, KeyTask, QuotaKind, Refusal,
+    Role, RowTable, approve_change, cancel_key_deletion, decrypt, disable_key, enable_key,
+    enable_key_rotation, import_key_material, set_approval_rule, state_after, state_rules,
 };
 use strongroom_state::TransactionVerdict;
 
@@ -168,7 +167,6 @@ fn material_never_ends_early_nor_by_a_later_end_of_its_own() {
 #[test]
 fn another_end_or_a_further_material_needs_a_second_person() {
     let mut site = Site::with(1);
-    site.world.now.cluster.version = ClusterInfo::VERSION_KNOWN;
     let ann = site.world.token(&site.root, "ann", Role::Administrator, 0);
     let ann = site.world.renew(&ann);
     let turn_on = |ctx: &DecisionContext<'_>, by: &AuthenticatedCaller, _: &mut Counter| {

@@ -2,7 +2,7 @@
 
 use prost::Message as _;
 use strongroom_base::{UnixMillis, limits};
-use strongroom_crypto::{SecretBytes, TokenSecret};
+use strongroom_crypto::SecretBytes;
 use strongroom_model::{
     journal::{self, JournalEntryId, JournalOutcome, JournalUsage},
     *,
@@ -11,12 +11,6 @@ use strongroom_state::{TransactionVerdict, rows_page};
 use strongroom_store_proto::store::JournalRow;
 
 use crate::world::{World, circumstances, context, key_ref};
-
-fn world() -> (World, TokenSecret) {
-    let (mut world, root) = World::new();
-    world.now.cluster.version = ClusterInfo::VERSION_KNOWN;
-    (world, root)
-}
 
 fn encode_with_entries(
     world: &World,
@@ -70,7 +64,7 @@ fn describe(
 
 #[test]
 fn a_key_operation_has_the_bytes_that_it_has_without_a_journal() {
-    let (mut world, root) = world();
+    let (mut world, root) = World::new();
     let request = DataKeysRequest::one(key_ref(world.key(&root)), context(&[]), 0, 32).unwrap();
     let token = world.token(&root, "shop", Role::User, 0);
     let by = world.now.login(&token);
@@ -88,7 +82,7 @@ fn a_key_operation_has_the_bytes_that_it_has_without_a_journal() {
 
 #[test]
 fn of_two_values_that_do_not_fit_the_earlier_one_is_kept() {
-    let (mut world, root) = world();
+    let (mut world, root) = World::new();
     world.key(&root);
     let by = world.now.login(&root);
     let texts =
@@ -103,7 +97,7 @@ fn of_two_values_that_do_not_fit_the_earlier_one_is_kept() {
 
 #[test]
 fn changes_beyond_a_share_are_counted_in_one_row_that_stays_its_time() {
-    let (mut world, root) = world();
+    let (mut world, root) = World::new();
     world.key(&root);
     let by = world.now.login(&root);
     describe(&mut world, &by, "first".to_owned(), false);
@@ -142,7 +136,7 @@ fn floods_of_several_persons_leave_room_for_the_cleanup_until_the_limit() {
 
 #[test]
 fn no_entry_has_a_secret_or_the_row_id_of_a_token() {
-    let (mut world, root) = world();
+    let (mut world, root) = World::new();
     let by = world.now.login(&root);
     let entropy = &mut world.now.entropy.clone();
     let request = CreateToken::new("ann", Role::User.number(), 0).unwrap();

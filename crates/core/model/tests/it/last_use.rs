@@ -2,7 +2,7 @@
 
 use strongroom_base::KeyId;
 use strongroom_crypto::TokenSecret;
-use strongroom_model::{ClusterInfo, DecisionOutcome, PolicyHolder, Role, disable_key};
+use strongroom_model::{DecisionOutcome, PolicyHolder, Role, disable_key};
 use strongroom_state::TransactionVerdict;
 
 use crate::{
@@ -15,7 +15,6 @@ const DAY_MS: u64 = 86_400_000;
 /// An administrator who can't disable a key that was used within 30 days, a user, and a new key.
 fn protected() -> (World, TokenSecret, TokenSecret, KeyId) {
     let (mut world, root) = World::new();
-    world.now.cluster.version = ClusterInfo::VERSION_KNOWN;
     let (key, app) = (world.key(&root), world.token(&root, "app", Role::User, 0));
     let used =
         r#", "Condition": {"NumericLessThanEquals": {"kms:TrailingDaysWithoutKeyUsage": "30"}}"#;
@@ -55,11 +54,4 @@ fn a_use_that_commits_first_supersedes_the_decision_also_in_the_same_batch() {
     assert_eq!(together, [TransactionVerdict::Admitted, TransactionVerdict::Superseded]);
     assert_eq!(world.propose(&used.decision), TransactionVerdict::Admitted);
     assert_eq!(world.propose(&disabled.decision), TransactionVerdict::Superseded);
-}
-
-#[test]
-fn while_an_older_member_would_not_guard_it_the_last_use_counts_as_today() {
-    let (mut world, root, _, key) = protected();
-    world.now.cluster.version = ClusterInfo::VERSION_WITH_STRICT_PERMISSIONS - 1;
-    assert!(world.disable_after(400, &root, key).result.is_err());
 }

@@ -8,7 +8,6 @@ use crate::world::World;
 #[test]
 fn a_change_of_the_user_supersedes_the_whole_lock_out_but_not_its_first_step() {
     let (mut world, root) = World::new();
-    world.now.cluster.version = ClusterInfo::VERSION_KNOWN;
     let stolen = world.token(&root, "thief", Role::Administrator, 0);
     let suspects = &[LockOutSuspect::parse("thief")];
     let lock = |world: &World, by: &AuthenticatedCaller, step| {

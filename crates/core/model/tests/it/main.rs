@@ -17,6 +17,7 @@ mod keys;
 mod last_use;
 mod lock_out;
 mod locks;
+mod migration;
 mod multi_region;
 mod names;
 mod objects;

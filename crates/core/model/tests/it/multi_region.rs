@@ -3,10 +3,10 @@
 use strongroom_base::{KeyId, KeyVersion, UnixMillis};
 use strongroom_crypto::{SecretBytes, TokenSecret, TransferKey};
 use strongroom_model::{
-    ClusterInfo, CreateKey, DecryptRequest, EncryptRequest, KeyDescription, KeyRegionRequest,
-    KeyState, KeyTask, KeyView, ReceivedKeySync, Refusal, Region, ReplicaKeySettings, Role,
-    ScheduleKeyDeletion, SyncPlan, SyncRecipient, SyncResponse, create_key, decrypt, describe_key,
-    encrypt, forget_region, prepare_sync, record_sync_response, regions_behind, replica_status,
+    CreateKey, DecryptRequest, EncryptRequest, KeyDescription, KeyRegionRequest, KeyState, KeyTask,
+    KeyView, ReceivedKeySync, Refusal, Region, ReplicaKeySettings, Role, ScheduleKeyDeletion,
+    SyncPlan, SyncRecipient, SyncResponse, create_key, decrypt, describe_key, encrypt,
+    forget_region, prepare_sync, record_sync_response, regions_behind, replica_status,
     replicate_key, rotate_key_on_demand, schedule_key_deletion, set_approval_rule, sync_generation,
     synchronize_multi_region_key, update_primary_region,
 };
@@ -438,7 +438,6 @@ fn of_two_regions_that_are_left_the_one_with_all_versions_goes_on() {
 #[test]
 fn with_the_second_person_rule_no_fixed_role_can_speak_for_a_region() {
     let (mut east, mut west) = (Site::new("east"), Site::new("west"));
-    west.world.now.cluster.version = ClusterInfo::VERSION_KNOWN;
     let ann = west.world.token(&west.root, "ann", Role::Administrator, 0);
     let ann = west.world.renew(&ann);
     west.world

@@ -3,8 +3,8 @@
 use strongroom_base::{KeyId, KeyVersion};
 use strongroom_crypto::{SecretBytes, TokenSecret};
 use strongroom_model::{
-    ClusterInfo, DecryptBatchRequest, DecryptRequest, EncryptRequest, Refusal, Role, ServiceName,
-    decrypt, decrypt_batch, encrypt, retire_key_versions, rotate_key_on_demand, service_key,
+    DecryptBatchRequest, DecryptRequest, EncryptRequest, Refusal, Role, ServiceName, decrypt,
+    decrypt_batch, encrypt, retire_key_versions, rotate_key_on_demand, service_key,
 };
 use strongroom_state::TransactionVerdict;
 
@@ -22,7 +22,6 @@ struct Scene {
 impl Scene {
     fn new(of_service: bool) -> Self {
         let (mut world, root) = World::new();
-        world.now.cluster.version = ClusterInfo::VERSION_KNOWN;
         let user = world.token(&root, "app", Role::User, 0);
         let key = if of_service {
             let name = ServiceName::new("service", "s3").unwrap();

@@ -148,7 +148,6 @@ fn revoked_sessions_and_those_of_a_deleted_role_end_and_supersede_what_they_bega
     world.administer(&root, |ctx, by, _| delete_role(ctx, by, &role, None)).ok().unwrap();
     let gone = world.enter(PresentedCredentials::AccessKey(&session.key));
     assert_eq!(gone.err(), Some(AuthenticationFailure::Unknown));
-    world.now.cluster.version = strongroom_model::ClusterInfo::VERSION_WITH_IAM;
     let reused = world.administer(&root, |ctx, by, entropy| {
         create_role(
             ctx,
@@ -323,9 +322,6 @@ fn a_deleted_user_is_gone_and_its_name_is_free_after_the_upgrade() {
         .ok()
         .unwrap()
         .reusing_name(true);
-    let early = world.administer(&root, |ctx, by, entropy| create_token(ctx, by, &again, entropy));
-    assert_eq!(early.err(), Some(Refusal::PrincipalDeleted));
-    world.now.cluster.version = strongroom_model::ClusterInfo::VERSION_WITH_IAM;
     assert!(
         world.administer(&root, |ctx, by, entropy| create_token(ctx, by, &again, entropy)).is_ok()
     );
@@ -370,7 +366,7 @@ fn a_deleted_provider_lets_nobody_in_any_more() {
         let audiences = BTreeSet::from([audience.to_owned()]);
         let named = ("id.example.com", "https://id.example.com");
         let put = world.administer(&root, |ctx, by, _| {
-            put_identity_provider(ctx, by, named, &audiences, ("{}", ""), (None, None))
+            put_identity_provider(ctx, by, named, &audiences, ("{}", ""), None)
         });
         put.unwrap();
         find_identity_provider(&world.now.context(), "id.example.com").unwrap().unwrap()

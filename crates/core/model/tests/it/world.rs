@@ -255,12 +255,12 @@ impl World {
                 region: Region::new("local").unwrap(),
                 earlier_histories: Vec::new(),
                 sealed_ms: 0,
-                skipped_aws_event_names: false,
+                migration: <_>::default(),
                 journal_since_ms: 0,
                 renewal: None,
                 exposed_cas: Vec::new(),
                 partition: Partition::default(),
-                version: 1,
+                version: ClusterInfo::VERSION_KNOWN,
                 batch_public_key: [0xb1; 32],
             },
             node_time: UnixMillis(1_000),
@@ -273,7 +273,13 @@ impl World {
     /// A cluster that is initialised and unsealed, and its first
     /// administrator's token.
     pub(crate) fn new() -> (Self, TokenSecret) {
+        Self::of_version(ClusterInfo::VERSION_KNOWN)
+    }
+
+    /// The same with an older cluster version. It has none of that version's settings on.
+    pub(crate) fn of_version(version: u32) -> (Self, TokenSecret) {
         let mut world = Self::empty();
+        world.now.cluster.version = version;
         let (verdict, token) = world.init(1);
         assert_eq!(verdict, TransactionVerdict::Admitted);
         let mark = complete_unseal(

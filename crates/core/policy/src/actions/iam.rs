@@ -1,8 +1,7 @@
 //! The mapping between the `strongroom` and `iam` names of the actions on users, roles, groups,
 //! policies and providers (ADR 0074).
 //!
-//! Without IAM permissions, a cluster checks the `strongroom` action on the resource `*`. With
-//! them, it checks the `iam` action on the resource's ARN. A statement that names the `strongroom`
+//! A cluster checks the `iam` action on the resource's ARN. A statement that names the `strongroom`
 //! action also covers the `iam` action, but not the other way round.
 
 use std::sync::LazyLock;

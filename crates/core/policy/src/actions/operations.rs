@@ -44,7 +44,9 @@ pub fn operation_requirement(operation: &str) -> Option<OperationRequirement> {
         Some(Operation::GetEventProof | Operation::GetCheckpoint)
         | Some(Operation::GetAuditSettings | Operation::ListAuditFeeds) => &[Action::ListEvents],
         // Like audit events, the risks reveal information about the audit log and about users.
-        Some(Operation::ListRisks) => &[Action::ListEvents],
+        Some(Operation::ListRisks | Operation::ListHeldChanges) => &[Action::ListEvents],
+        // No policy is enough for this one: the decision also requires the fixed role.
+        Some(Operation::AcceptMigration) => &[Action::AcceptRisk],
         Some(Operation::ReissueNodeCertificates) => &[Action::SetCertificateAuthority],
         Some(Operation::UpdateAuditFeed) => &[Action::CreateAuditFeed],
         Some(Operation::CreatePolicy | Operation::CreatePolicyVersion)

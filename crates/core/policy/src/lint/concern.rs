@@ -31,12 +31,6 @@ pub enum LintConcern {
         /// The action as the document writes it.
         action: String,
     },
-    /// An `iam` action, in a cluster without IAM permissions.
-    #[error("`{action}` has no effect until you run `strongroom policy iam on`")]
-    NeedsIamPermissions {
-        /// The action as the document writes it.
-        action: String,
-    },
     /// A condition matches a name that also belonged to a deleted user or role.
     #[error(
         "a condition matches {name}, whose name was somebody else's before: check who is meant"
@@ -64,9 +58,6 @@ pub enum LintConcern {
         "this does not say whose tokens of {provider} are meant: add a condition on `{provider}:sub`"
     )]
     NoSubject { provider: String },
-    /// Release 0.9.0 evaluates the statement differently than earlier releases did.
-    #[error("{0}")]
-    ChangedByUpgrade(String),
     /// The operator compares a different type than the condition key has.
     #[error("the values of `{key}` are {}, which the operator can't compare", name(*.found))]
     OtherType {
@@ -141,14 +132,6 @@ pub enum RestrictionGap {
         action: String,
         /// The action that was probably meant.
         nearest: Option<&'static str>,
-    },
-    /// The document forbids an `iam` action, but not the `strongroom` action with the same purpose.
-    #[error("`{action}` does not cover `{own}`, which does the same here: name that, too")]
-    ActionOfIam {
-        /// The `iam` action as the document writes it.
-        action: String,
-        /// The equivalent `strongroom` action.
-        own: &'static str,
     },
     /// A `Deny` names only actions that this kind of document has no effect on.
     #[error("a document of this kind has no say about its actions: remove the statement")]

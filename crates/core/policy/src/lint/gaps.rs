@@ -5,14 +5,12 @@
 
 use std::collections::BTreeSet;
 
-use strongroom_operations::Operation;
-
 use super::{
     LintConcern, LintWarning, NeverAppliesReason, RestrictionGap, looks_like_variable, reach,
     web_identity,
 };
 use crate::{
-    actions::{AccessLevel, Action, ActionResourceType, ActionSet},
+    actions::{Action, ActionResourceType, ActionSet},
     condition::{Condition, ExpectedValues},
     document::{Effect, NegatableList, PolicyDocument, PolicyKind, Statement},
     error::nearest_name,
@@ -120,17 +118,13 @@ fn find_gap_in_actions(document: &PolicyDocument, statement: &Statement) -> Opti
         return None;
     }
     statement.action_patterns.list.iter().find_map(|pattern| {
-        let (service, name) = pattern.split_once(':')?;
+        let (service, _) = pattern.split_once(':')?;
         match service.to_ascii_lowercase().as_str() {
             "kms" | "strongroom" if ActionSet::matching(pattern).is_empty() => {
                 let nearest = nearest_name(pattern, Action::ALL.iter().map(|action| action.name()));
                 Some(RestrictionGap::Action { action: pattern.to_string(), nearest })
             }
             "iam" if document.kind.is_resource_based() => None,
-            "iam" if !document.has_iam => {
-                let own = find_unforbidden_counterpart(document, statement.effect, name)?.name();
-                Some(RestrictionGap::ActionOfIam { action: pattern.to_string(), own })
-            }
             _ => find_mistyped_action(pattern).map(|it| RestrictionGap::Action {
                 action: pattern.to_string(),
                 nearest: Some(it),
@@ -151,50 +145,6 @@ fn find_mistyped_action(pattern: &str) -> Option<&'static str> {
     Action::ALL.iter().map(|action| action.name()).find(|name| {
         letters(name) == letters(&pattern)
             && strsim::osa_distance(&pattern, &name.to_ascii_lowercase()) == 1
-    })
-}
-
-/// The IAM actions whose Strongroom equivalent has a different name.
-const RENAMED_IAM_ACTIONS: [(&str, Operation); 13] = [
-    ("AttachGroupPolicy", Operation::AttachPolicy),
-    ("AttachRolePolicy", Operation::AttachPolicy),
-    ("AttachUserPolicy", Operation::AttachPolicy),
-    ("CreateOpenIDConnectProvider", Operation::PutIdentityProvider),
-    ("CreatePolicy", Operation::PutPolicy),
-    ("CreatePolicyVersion", Operation::PutPolicy),
-    ("DeleteUserPermissionsBoundary", Operation::SetPermissionsBoundary),
-    ("DetachRolePolicy", Operation::DetachPolicy),
-    ("DetachUserPolicy", Operation::DetachPolicy),
-    ("PutRolePolicy", Operation::PutPolicy),
-    ("PutUserPermissionsBoundary", Operation::SetPermissionsBoundary),
-    ("PutUserPolicy", Operation::PutPolicy),
-    ("UpdateAssumeRolePolicy", Operation::UpdateRole),
-];
-
-/// Returns the `strongroom` action that changes access like the IAM action `name`, if the document
-/// fails to forbid it. For a `Deny`, another document may be the one that allows it.
-fn find_unforbidden_counterpart(
-    document: &PolicyDocument,
-    effect: Effect,
-    name: &str,
-) -> Option<Action> {
-    let name = RENAMED_IAM_ACTIONS
-        .iter()
-        .find(|(of_iam, _)| of_iam.eq_ignore_ascii_case(name))
-        .map_or(name, |it| it.1.name());
-    let covers = |effect, action| {
-        let mut statements = document.statements.iter();
-        statements.any(|statement| statement.effect == effect && statement.actions.contains(action))
-    };
-    let is_named = |action: Action| {
-        let mut patterns = document.statements.iter().flat_map(|it| &it.action_patterns.list);
-        patterns.any(|pattern| pattern.eq_ignore_ascii_case(action.name()))
-    };
-    ActionSet::matching(&format!("strongroom:{name}")).iter().find(|action| {
-        action.access_level() == AccessLevel::PermissionsManagement
-            && (effect == Effect::Deny || covers(Effect::Allow, *action))
-            && !covers(Effect::Deny, *action)
-            && !is_named(*action)
     })
 }
 

@@ -68,7 +68,7 @@ pub(crate) fn needs_value(condition: &Condition) -> bool {
 }
 
 /// Whether a resource pattern can match a resource of this type.
-pub(super) fn can_match_resource_type(text: &PolicyPattern, resource: ActionResourceType) -> bool {
+pub(crate) fn can_match_resource_type(text: &PolicyPattern, resource: ActionResourceType) -> bool {
     let (service, names): (&str, &[&str]) = match resource {
         ActionResourceType::Any => return text.is_any(),
         ActionResourceType::Key => ("kms", &["key/"]),

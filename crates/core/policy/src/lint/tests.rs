@@ -1,4 +1,4 @@
-use super::{changed_by_upgrade, find_deny_for_other_keys, find_refusal_reason, lint};
+use super::{find_deny_for_other_keys, find_refusal_reason, lint};
 use crate::{MANAGED, PolicyDocument, PolicyKind, default_key_policy};
 
 /// The advice about a document with these statements, as text.
@@ -203,9 +203,9 @@ fn document(kind: PolicyKind, statements: &str) -> PolicyDocument {
     PolicyDocument::parse(kind, text.as_bytes()).unwrap()
 }
 
-/// Why a cluster without IAM permissions refuses a new document; empty if it does not.
+/// Why a cluster refuses a new document; empty if it does not.
 fn refused(kind: PolicyKind, statements: &str) -> String {
-    find_refusal_reason(&document(kind, statements).without_iam(), None)
+    find_refusal_reason(&document(kind, statements), None)
         .map(|it| it.to_string())
         .unwrap_or_default()
 }
@@ -247,17 +247,12 @@ fn other_limits_that_limit_nothing_are_refused() {
             "`kms:Decrypt` meant",
         ),
         (r#""Allow", "NotAction": "kms:Decript", "Resource": "*""#, "`kms:Decrypt` meant"),
-        (r#""Deny", "Action": "iam:*", "Resource": "*""#, "does not cover `strongroom:"),
-        (r#""Allow", "NotAction": "iam:CreateAccessKey", "Resource": "*""#, "does not cover"),
-        (
-            r#""Deny", "Action": "iam:AttachUserPolicy", "Resource": "*""#,
-            "`strongroom:AttachPolicy`",
-        ),
+        (r#""Deny", "Action": "iam:*", "Resource": "*""#, ""),
         (r#""Deny", "Action": "sts:AsumeRole", "Resource": "*""#, "`sts:AssumeRole` meant"),
         (r#""Deny", "Action": "ksm:Decrypt", "Resource": "*""#, "`kms:Decrypt` meant"),
         (r#""Deny", "Action": "sts:GetCallerIdentity", "Resource": "*""#, "no say"),
         (r#""Deny", "Action": "kms:Decrypt", "Resource": "arn:aws:kms:*:*:alias/a""#, "resources"),
-        (r#""Deny", "Action": "strongroom:*", "Resource": "arn:aws:iam::*:user/a""#, "need `*`"),
+        (r#""Deny", "Action": "strongroom:*", "Resource": "arn:aws:iam::*:user/a""#, ""),
         (r#""Allow", "Action": "kms:Sign", "NotResource": "arn:aws:kms:*:*:alias/a""#, "excepts"),
         (r#""Deny", "Action": "kms:*", "Resource": "arn:aws:kms:*:*:key/${aws:usr}""#, "variable"),
         (r#""Deny", "Action": ["iam:*", "strongroom:*"], "Resource": "*""#, ""),
@@ -276,7 +271,6 @@ fn other_limits_that_limit_nothing_are_refused() {
 #[test]
 fn a_statement_is_judged_with_what_other_documents_and_keys_make_of_it() {
     let alone = r#"{"Effect": "Deny", "Action": "iam:CreateAccessKey", "Resource": "*"}"#;
-    assert!(refused(PolicyKind::Managed, alone).contains("strongroom:CreateAccessKey"));
     assert!(find_refusal_reason(&document(PolicyKind::Managed, alone), None).is_none());
     let of_service = r#"{"Effect": "Allow", "Principal": {"Service": "logs.amazonaws.com"}, "Action": "kms:Encrypt",
         "Resource": "*", "Condition": {"StringEqualsIfExists": {"aws:SourceAccount": "111122223333"}}}"#;
@@ -334,22 +328,6 @@ fn a_trust_in_a_shared_issuer_must_name_a_customer() {
     let own = trust(&by_name, "StringEquals", "aud", r#""a""#).replace(GITHUB, "keycloak:8443");
     assert_eq!(refused(PolicyKind::Trust, &own), "");
     expect(PolicyKind::Trust, &own, &["add a condition on `keycloak:8443:sub`"]);
-}
-
-#[test]
-fn statements_that_an_upgrade_affects_are_named() {
-    let changes = |statement: &str| {
-        let changes = changed_by_upgrade(&document(PolicyKind::Managed, statement));
-        changes.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
-    };
-    let plain = |effect, action| {
-        changes(&format!(r#"{{"Effect": "{effect}", "Action": "{action}", "Resource": "*"}}"#))
-    };
-    assert_eq!(plain("Allow", "kms:Decrypt") + &plain("Deny", "kms:Decrypt"), "");
-    assert!(plain("Deny", "kms:TagResource").contains("CreateKey and ReplicateKey with tags"));
-    let unused =
-        conditional("Deny", r#"{"NumericEquals": {"kms:TrailingDaysWithoutKeyUsage": 0}}"#);
-    assert!(changes(&unused).contains("Statement[0]: `kms:TrailingDaysWithoutKeyUsage`"));
 }
 
 /// The notes about a statement that allows or denies everything under this condition.

@@ -2,7 +2,7 @@
 //! results.
 
 use serde_json::{Value, json};
-use strongroom_operations::{AwsService, EventNames, Operation as Op};
+use strongroom_operations::{AwsService, Operation as Op};
 use strongroom_wire::{events::SingleOperation, v1::Event};
 
 use super::identities;
@@ -52,10 +52,6 @@ impl AwsCall {
     ) -> Self {
         let mut call = identities::identity_call(source, event, request_json)
             .unwrap_or_else(|| kms_call(source, event, single, request_json));
-        if source.event_names == EventNames::Strongroom {
-            call.service = AwsService::Kms;
-            crate::operation_name(event, single).clone_into(&mut call.name);
-        }
         if !single.reason.is_empty() {
             call.response = Value::Null;
         }

@@ -13,21 +13,19 @@ use strongroom_model::{
 };
 use strongroom_node::{
     commit::{
-        attempt::{RequestEffect, commit, read, search},
+        attempt::{RequestEffect, commit, read},
         caller::UnverifiedCaller,
         errors,
     },
     core::NodeCore,
-    membership::versions,
     seal::emergency,
 };
 use strongroom_oidc::ProviderKeyCache;
-use strongroom_server_common::statuses;
-use strongroom_wire::{AuditedRequest, v1};
+use strongroom_wire::v1;
 use tonic::{Request, Response, Status};
 
 use super::{
-    convert::{enum_from_wire, page_of_ids, parse_page_limit, parse_tags},
+    convert::{enum_from_wire, parse_page_limit, parse_tags},
     scan::{ScopedListRequest, TablePageScan},
 };
 
@@ -43,17 +41,6 @@ impl AccessService {
     #[must_use]
     pub(crate) fn new(core: Arc<NodeCore>) -> Self {
         Self { core, provider_keys: Arc::default() }
-    }
-
-    /// Returns the caller of a request that changes access keys or sessions. Fails unless the
-    /// cluster version supports them.
-    fn caller_requiring_sessions(
-        &self,
-        request: &Request<impl AuditedRequest>,
-    ) -> Result<UnverifiedCaller, Status> {
-        let caller = UnverifiedCaller::from_request(request)?;
-        versions::require_sessions(&self.core.replica)?;
-        Ok(caller)
     }
 }
 
@@ -85,16 +72,6 @@ fn fixed_role_to_wire(role: model::Role) -> i32 {
     i32::try_from(role.number()).unwrap_or_default()
 }
 
-/// Refuses the fixed role `policy` until the cluster version supports it, because older programs
-/// can't read rows that contain it.
-fn require_role_supported(core: &NodeCore, role: u32) -> Result<(), Status> {
-    if role == model::Role::Policy.number() {
-        versions::require_policies(&core.replica)
-    } else {
-        Ok(())
-    }
-}
-
 fn refusal_to_status(refusal: model::Refusal) -> Status {
     errors::refused(&refusal)
 }
@@ -104,23 +81,16 @@ fn parse_session_name(text: &str) -> Result<SessionName, Status> {
     SessionName::new("session_name", text).map_err(refusal_to_status)
 }
 
-/// Adds session policies and labels to an `AssumeRole` request. Fails if there are any and not
-/// every member enforces them yet.
+/// Adds session policies and labels to an `AssumeRole` request.
 fn with_session_limits(
-    core: &NodeCore,
     assume_role: AssumeRole,
     policy_arns: Vec<String>,
     labels: SessionLabels,
 ) -> Result<AssumeRole, Status> {
-    let assume_role = assume_role
+    Ok(assume_role
         .with_session_policies(policy_arns)
         .map_err(refusal_to_status)?
-        .with_labels(labels);
-    if assume_role.has_policies_or_labels() {
-        let what = "policy ARNs, tags and source identities of sessions";
-        versions::require_version_of_strict_permissions(&core.replica, what)?;
-    }
-    Ok(assume_role)
+        .with_labels(labels))
 }
 
 /// Converts a new session, including its secret credentials, to the response for its caller.
@@ -148,30 +118,6 @@ fn parse_token_id(field: &'static str, text: &str) -> Result<TokenId, Status> {
     text.parse().map_err(|_| errors::invalid_argument(field, "must be the UUID of a token"))
 }
 
-/// Searches for a token which shows that the requested fixed role was detached from the user, and
-/// fails if it finds one. Reads all tokens, because no index leads from a user to its tokens.
-async fn find_unrecorded_detach(
-    core: &Arc<NodeCore>,
-    caller: &UnverifiedCaller,
-    request: CreateToken,
-) -> Result<(), Status> {
-    let node = Arc::clone(core);
-    search(core, caller, Operation::CreateToken, move |ctx, _| {
-        let mut after: Option<Vec<u8>> = None;
-        loop {
-            let mut ids =
-                page_of_ids(&node, RowTable::Tokens, after.as_deref(), limits::TOKENS_PAGE_MAX)?;
-            let rows = ids.iter().filter_map(|id| model::RowId::from_slice(id).ok());
-            let found = model::find_unrecorded_detach(ctx, &request, rows)?;
-            after = ids.pop();
-            if found.is_err() || after.is_none() {
-                return Ok(found);
-            }
-        }
-    })
-    .await
-}
-
 serve!(AccessService: access_server::Access);
 
 impl AccessService {
@@ -190,20 +136,10 @@ impl AccessService {
         )
         .map_err(refusal_to_status)?
         .reusing_name(request.reuse_name);
-        require_role_supported(&self.core, enum_from_wire(request.role))?;
         let created = commit(&self.core, &caller, RequestEffect::Create, |ctx, by, entropy| {
             model::create_token(ctx, by, &validated, entropy)
         })
-        .await;
-        if let Err(status) = &created
-            && statuses::error_info(status)
-                .metadata
-                .get("detached")
-                .is_some_and(|value| value == "false")
-        {
-            find_unrecorded_detach(&self.core, &caller, validated).await?;
-        }
-        let created = created?;
+        .await?;
         Ok(Response::new(v1::CreateTokenResponse {
             token: created.token.expose_text().expose().to_owned(),
             metadata: Some(token_metadata_message(&created.view)),
@@ -244,7 +180,6 @@ impl AccessService {
         request: Request<v1::RenewTokenRequest>,
     ) -> Result<Response<v1::RenewTokenResponse>, Status> {
         let caller = UnverifiedCaller::from_request(&request)?;
-        versions::require_approvals(&self.core.replica)?;
         let new = emergency::parse_new_token(request.into_inner().new_token)?;
         let view = commit(&self.core, &caller, RequestEffect::Change, |ctx, by, entropy| {
             model::renew_token(ctx, by, &new, entropy)
@@ -284,7 +219,6 @@ impl AccessService {
         let principal = parse_principal(&request.principal)?;
         let role =
             model::parse_fixed_role(enum_from_wire(request.role)).map_err(refusal_to_status)?;
-        require_role_supported(&self.core, role.number())?;
         commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
             model::attach_role(ctx, by, &principal, role)
         })
@@ -319,11 +253,7 @@ impl AccessService {
         let caller = UnverifiedCaller::from_request(&request)?;
         let is_login =
             request.extensions().get::<strongroom_server_common::ConsoleLogin>().is_some();
-        // Record the console login only if the cluster version supports it: older members could not
-        // display the event.
-        if is_login
-            && strongroom_node::membership::versions::require_retention(&self.core.replica).is_ok()
-        {
+        if is_login {
             commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
                 Ok(model::record_console_login(ctx, by))
             })
@@ -359,7 +289,7 @@ impl AccessService {
         &self,
         request: Request<v1::CreateAccessKeyRequest>,
     ) -> Result<Response<v1::CreateAccessKeyResponse>, Status> {
-        let caller = self.caller_requiring_sessions(&request)?;
+        let caller = UnverifiedCaller::from_request(&request)?;
         let user = parse_principal(&request.into_inner().principal)?;
         let (key, created) =
             commit(&self.core, &caller, RequestEffect::Create, |ctx, by, entropy| {
@@ -404,7 +334,7 @@ impl AccessService {
         &self,
         request: Request<v1::UpdateAccessKeyRequest>,
     ) -> Result<Response<v1::UpdateAccessKeyResponse>, Status> {
-        let caller = self.caller_requiring_sessions(&request)?;
+        let caller = UnverifiedCaller::from_request(&request)?;
         let v1::UpdateAccessKeyRequest { access_key_id, active } = request.into_inner();
         let id = model::parse_access_key_id("access_key_id", &access_key_id)
             .map_err(refusal_to_status)?;
@@ -419,7 +349,7 @@ impl AccessService {
         &self,
         request: Request<v1::DeleteAccessKeyRequest>,
     ) -> Result<Response<v1::DeleteAccessKeyResponse>, Status> {
-        let caller = self.caller_requiring_sessions(&request)?;
+        let caller = UnverifiedCaller::from_request(&request)?;
         let id = model::parse_access_key_id("access_key_id", &request.into_inner().access_key_id)
             .map_err(refusal_to_status)?;
         commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
@@ -435,7 +365,7 @@ impl AccessService {
         &self,
         request: Request<v1::AssumeRoleRequest>,
     ) -> Result<Response<v1::AssumeRoleResponse>, Status> {
-        let caller = self.caller_requiring_sessions(&request)?;
+        let caller = UnverifiedCaller::from_request(&request)?;
         let request = request.into_inner();
         let name = parse_session_name(&request.session_name)?;
         let validated = AssumeRole::new(
@@ -449,7 +379,7 @@ impl AccessService {
         let (keys, source) = (request.transitive_tag_keys, request.source_identity);
         let labels = SessionLabels::new(&parse_tags(request.tags)?, &keys, &source)
             .map_err(refusal_to_status)?;
-        let validated = with_session_limits(&self.core, validated, request.policy_arns, labels)?;
+        let validated = with_session_limits(validated, request.policy_arns, labels)?;
         // Use `RequestEffect::Schedule`, because the session's lifetime is counted from the current
         // time.
         let session = commit(&self.core, &caller, RequestEffect::Schedule, |ctx, by, entropy| {
@@ -465,7 +395,7 @@ impl AccessService {
         &self,
         request: Request<v1::AssumeRoleWithWebIdentityRequest>,
     ) -> Result<Response<v1::AssumeRoleResponse>, Status> {
-        let caller = self.caller_requiring_sessions(&request)?;
+        let caller = UnverifiedCaller::from_request(&request)?;
         let request = request.into_inner();
         web_identity::assume_role(&self.core, &self.provider_keys, caller, request)
             .await
@@ -478,7 +408,7 @@ impl AccessService {
         &self,
         request: Request<v1::GetSessionTokenRequest>,
     ) -> Result<Response<v1::AssumeRoleResponse>, Status> {
-        let caller = self.caller_requiring_sessions(&request)?;
+        let caller = UnverifiedCaller::from_request(&request)?;
         let validated = GetSessionToken::new(request.into_inner().duration_seconds)
             .map_err(refusal_to_status)?;
         let session = commit(&self.core, &caller, RequestEffect::Schedule, |ctx, by, entropy| {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use strongroom_audit::Operation;
 use strongroom_base::limits;
 use strongroom_jobs::backup;
-use strongroom_model::{self as model, ClusterInfo, facts};
+use strongroom_model::{self as model, facts};
 use strongroom_node::{
     commit::{
         attempt::{RequestEffect, commit, read},
@@ -41,28 +41,6 @@ impl BackupService {
         Self { core, backup_permits: Arc::new(Semaphore::new(limits::BACKUPS_MAX)) }
     }
 
-    /// Fails unless the cluster version supports backups. Older programs understand neither the
-    /// audit records of operators' backups nor the schedule.
-    fn require_backup_support(&self) -> Result<(), Status> {
-        let records =
-            records::read_plain_records(&self.core.replica.state).map_err(|error| match error {
-                records::RecordsError::NotFormed => errors::precondition(
-                    Reason::Uninitialised,
-                    "the cluster is not initialised, so there is nothing to back up",
-                ),
-                error => errors::internal(&error),
-            })?;
-        if records.cluster.version >= ClusterInfo::VERSION_WITH_BACKUPS {
-            return Ok(());
-        }
-        Err(errors::precondition(
-            Reason::MemberTooOld,
-            "a member runs an older program: run the same version on all members, and unseal a \
-             majority once. Until then, an administrator's token can create backups on unsealed \
-             nodes",
-        ))
-    }
-
     /// Authorises the creation of a backup, and writes its audit record. An operator can do this
     /// even on a sealed node.
     async fn authorise(&self, caller: &UnverifiedCaller) -> Result<(), Status> {
@@ -79,7 +57,14 @@ impl BackupService {
             })
             .await;
         }
-        self.require_backup_support()?;
+        // Record nothing for a backup that can't exist.
+        records::read_plain_records(&core.replica.state).map_err(|error| match error {
+            records::RecordsError::NotFormed => errors::precondition(
+                Reason::Uninitialised,
+                "the cluster is not initialised, so there is nothing to back up",
+            ),
+            error => errors::internal(&error),
+        })?;
         core.seal.ceremony.record_sealed(core, caller, Operation::CreateBackup, &[node]).await;
         Ok(())
     }
@@ -193,7 +178,6 @@ impl BackupService {
             ));
         }
         if request.back_up_now {
-            strongroom_node::membership::versions::require_retention(&core.replica)?;
             commit(core, &caller, RequestEffect::Schedule, |ctx, by, _| {
                 model::back_up_now(ctx, by)
             })
@@ -211,7 +195,6 @@ impl BackupService {
         } else {
             let wanted = schedule::BackupScheduleRequest::from_request(request)?;
             wanted.require_allowed_location(core, &caller).await?;
-            self.require_backup_support()?;
             return wanted.probe_and_commit(core, &caller).await.map(Response::new);
         }
         Ok(Response::new(v1::SetBackupScheduleResponse::default()))
@@ -251,7 +234,6 @@ impl BackupService {
         request: Request<v1::RemoveBackupScheduleRequest>,
     ) -> Result<Response<v1::RemoveBackupScheduleResponse>, Status> {
         let caller = UnverifiedCaller::from_request(&request)?;
-        self.require_backup_support()?;
         commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
             model::remove_backup_schedule(ctx, by)
         })

@@ -21,7 +21,7 @@ use strongroom_node::{
     },
     core::NodeCore,
     entropy::OsEntropy,
-    membership::{certificates, members, versions},
+    membership::certificates,
 };
 use strongroom_wire::v1;
 use tonic::{Request, Response, Status};
@@ -126,7 +126,6 @@ impl CertificatesService {
         let key = pem::private_key(private_key.as_bytes())
             .map_err(|error| refused("private_key", error))?;
         self.validate_authority(&certificate, &key)?;
-        members::require_version(&self.core.replica)?;
         let key = SecretBytes::take_from(key.to_vec());
         commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
             model::set_certificate_authority(ctx, by, &certificate, &key)
@@ -163,7 +162,6 @@ impl CertificatesService {
         request: Request<v1::RemoveCertificateAuthorityRequest>,
     ) -> Result<Response<v1::RemoveCertificateAuthorityResponse>, Status> {
         let caller = UnverifiedCaller::from_request(&request)?;
-        members::require_version(&self.core.replica)?;
         commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
             model::remove_certificate_authority(ctx, by)
         })
@@ -182,7 +180,6 @@ impl CertificatesService {
         let caller = UnverifiedCaller::from_request(&request)?;
         let node = parse_node_id(request.get_ref().node_id)?;
         let core = &self.core;
-        members::require_version(&core.replica)?;
         let mut random = Zeroizing::new([0; 32]);
         OsEntropy.fill(&mut *random);
         let secret = Zeroizing::new(format!(
@@ -256,7 +253,6 @@ impl CertificatesService {
         /// The operation as which `ReissueNodeCertificates` is authorised and audited.
         const OPERATION: Operation = Operation::ReissueNodeCertificates;
         let (core, caller) = (&self.core, UnverifiedCaller::from_request(&request)?);
-        versions::require_checklist(&core.replica, "reissuing certificates")?;
         let ca = read(core, &caller, OPERATION, None, |ctx, by| {
             super::scan::if_allowed(
                 model::check_operation_allowed(ctx, by, OPERATION, None),

@@ -60,7 +60,6 @@ impl ClusterService {
         change: MemberChange,
     ) -> Result<(), Status> {
         let core = &self.core;
-        members::require_version(&core.replica)?;
         let voters = member_list::voters(&core.cluster);
         commit(core, caller, RequestEffect::Change, |ctx, by, _| {
             let table = model::RowTable::Keys;
@@ -272,6 +271,26 @@ impl ClusterService {
         request: Request<v1::ListRisksRequest>,
     ) -> Result<Response<v1::ListRisksResponse>, Status> {
         super::risks::list_risks(&self.core, &UnverifiedCaller::from_request(&request)?)
+            .await
+            .map(Response::new)
+    }
+
+    /// Handles `ListHeldChanges`: lists what the migration holds back.
+    async fn list_held_changes(
+        &self,
+        request: Request<v1::ListHeldChangesRequest>,
+    ) -> Result<Response<v1::ListHeldChangesResponse>, Status> {
+        let caller = UnverifiedCaller::from_request(&request)?;
+        super::migration::list_held_changes(&self.core, &caller).await.map(Response::new)
+    }
+
+    /// Handles `AcceptMigration`: ends all holds of the migration.
+    async fn accept_migration(
+        &self,
+        request: Request<v1::AcceptMigrationRequest>,
+    ) -> Result<Response<v1::AcceptMigrationResponse>, Status> {
+        let caller = UnverifiedCaller::from_request(&request)?;
+        super::migration::accept_migration(&self.core, &caller, &request.get_ref().code)
             .await
             .map(Response::new)
     }

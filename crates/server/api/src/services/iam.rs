@@ -19,7 +19,6 @@ use strongroom_node::{
         errors,
     },
     core::NodeCore,
-    membership::versions,
 };
 use strongroom_oidc::ProviderKeyCache;
 use strongroom_policy::PolicyKind;
@@ -48,14 +47,12 @@ impl IamService {
         Self { core, provider_keys: ProviderKeyCache::default() }
     }
 
-    /// Returns a request's caller and message. Fails unless the cluster version supports this
-    /// service, because older members could not even read the audit event of a denied call.
+    /// Returns a request's caller and message.
     fn accept_iam_request<T: AuditedRequest>(
         &self,
         request: Request<T>,
     ) -> Result<(UnverifiedCaller, T), Status> {
         let caller = UnverifiedCaller::from_request(&request)?;
-        versions::require_iam(&self.core.replica)?;
         Ok((caller, request.into_inner()))
     }
 }
@@ -100,20 +97,6 @@ fn parse_identity_provider_change(
 serve!(IamService: iam_server::Iam);
 
 impl IamService {
-    /// Handles `SetIamPermissions`: turns on or off whether policies can delegate the management of
-    /// users, roles, groups and policies.
-    async fn set_iam_permissions(
-        &self,
-        request: Request<v1::SetIamPermissionsRequest>,
-    ) -> Result<Response<v1::SetIamPermissionsResponse>, Status> {
-        let (caller, request) = self.accept_iam_request(request)?;
-        commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
-            model::set_iam_permissions(ctx, by, request.enabled)
-        })
-        .await?;
-        Ok(Response::new(v1::SetIamPermissionsResponse { unchanged: caller.changed_nothing() }))
-    }
-
     /// Handles `CreatePolicy`: creates a managed policy. Unlike `PutPolicy`, it fails if the name
     /// is taken.
     async fn create_policy(

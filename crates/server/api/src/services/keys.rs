@@ -22,7 +22,6 @@ use strongroom_node::{
         errors,
     },
     core::NodeCore,
-    membership::versions,
 };
 use strongroom_wire::v1;
 use tonic::{Request, Response, Status};
@@ -60,7 +59,6 @@ impl KeysService {
         let policy = match request.policy.is_empty() {
             true => None,
             false => {
-                versions::require_policies(&self.core.replica)?;
                 let bypass = request.bypass_policy_lockout_safety_check;
                 Some(NewKeyPolicy::new(request.policy, bypass))
             }
@@ -82,12 +80,6 @@ impl KeysService {
         .map_err(|refusal| errors::refused(&refusal))?
         .with_tags(parse_tags(request.tags)?)
         .with_lockout_check_bypass(request.bypass_policy_lockout_safety_check);
-        if request.multi_region {
-            versions::require_multi_region(&self.core.replica)?;
-        }
-        if request.key_usage == i32::from(v1::KeyUsage::SignSshCertificates) {
-            versions::require_kmip_and_ssh(&self.core.replica)?;
-        }
         let validated = match policy.clone() {
             Some(policy) => validated.with_policy(policy),
             None => validated,
@@ -325,10 +317,6 @@ impl KeysService {
         request: Request<v1::SetDigestRecordingRequest>,
     ) -> Result<Response<v1::SetDigestRecordingResponse>, Status> {
         let caller = UnverifiedCaller::from_request(&request)?;
-        strongroom_node::membership::versions::require_journal(
-            &self.core.replica,
-            "digests in events",
-        )?;
         let request = request.into_inner();
         let key = parse_managed_key("key_id", &request.key_id)?;
         commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {

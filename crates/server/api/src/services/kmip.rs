@@ -22,7 +22,6 @@ use strongroom_node::{
         errors,
     },
     core::NodeCore,
-    membership::versions::require_kmip_and_ssh,
 };
 use strongroom_wire::v1::{self, KmipChange};
 use tonic::{Request, Response, Status};
@@ -78,7 +77,6 @@ pub async fn perform(
     version: KmipVersion,
     budget: PayloadBudget,
 ) -> Result<Vec<TtlvItem>, Status> {
-    require_kmip_and_ssh(&core.replica)?;
     let operation = call.operation();
     match call {
         KmipCall::New(new) => {
@@ -237,7 +235,6 @@ impl KmipService {
             (!request.user.is_empty()).then(|| parse_kmip_owner(&request.user)).transpose()?;
         let listing = MarkerCodec::new(OPERATION, &request.user);
         let after = listing.decode_position(core, &request.marker)?;
-        require_kmip_and_ssh(&core.replica)?;
         let (views, next) = read(core, &caller, OPERATION, None, |ctx, by| {
             let mut next = None;
             let views = kmip::list_objects(ctx, by, owner.as_ref(), |owner| {
@@ -284,7 +281,6 @@ impl KmipService {
             .object_id
             .parse()
             .map_err(|_| errors::invalid_argument("object_id", "must be a UUID"))?;
-        require_kmip_and_ssh(&self.0.replica)?;
         let view = commit(&self.0, &caller, effect, |ctx, by, _| {
             kmip::update_object(ctx, by, (&owner, id), update)
         })

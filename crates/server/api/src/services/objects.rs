@@ -22,7 +22,6 @@ use strongroom_node::{
         errors,
     },
     core::NodeCore,
-    membership::versions,
     monitoring::metrics::NodeLimit,
 };
 use strongroom_policy::{Action, ActionResourceType, Key, PolicyDocument, PolicyKind};
@@ -63,7 +62,6 @@ async fn decide_s3_access(
     precheck_credentials(core, gateway)
         .await?
         .map_err(|_| errors::refused(&Refusal::Unauthenticated))?;
-    versions::require_objects(&core.replica)?;
     let missing = || errors::invalid_argument("signature", "is required");
     let signature = request.signature.take().ok_or_else(missing)?;
     let proof = match RelayedSignature::new(signature, request.signed_chunks, core.clock.now()) {

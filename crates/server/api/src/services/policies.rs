@@ -20,10 +20,9 @@ use strongroom_node::{
         errors,
     },
     core::NodeCore,
-    membership::versions,
 };
 use strongroom_policy::PolicyKind;
-use strongroom_wire::{AuditedRequest, v1};
+use strongroom_wire::v1;
 use tonic::{Request, Response, Status};
 
 use self::messages::{
@@ -42,27 +41,6 @@ impl PoliciesService {
     #[must_use]
     pub(crate) fn new(core: Arc<NodeCore>) -> Self {
         Self { core }
-    }
-
-    /// Returns the caller of a change. Fails unless the cluster version supports policies.
-    fn caller_requiring_policies(
-        &self,
-        request: &Request<impl AuditedRequest>,
-    ) -> Result<UnverifiedCaller, Status> {
-        let caller = UnverifiedCaller::from_request(request)?;
-        versions::require_policies(&self.core.replica)?;
-        Ok(caller)
-    }
-
-    /// Returns the caller of a change to roles, users or identity providers. Fails unless the
-    /// cluster version supports sessions.
-    fn caller_requiring_sessions(
-        &self,
-        request: &Request<impl AuditedRequest>,
-    ) -> Result<UnverifiedCaller, Status> {
-        let caller = UnverifiedCaller::from_request(request)?;
-        versions::require_sessions(&self.core.replica)?;
-        Ok(caller)
     }
 }
 
@@ -88,22 +66,14 @@ fn parse_iam_role(text: &str) -> Result<PrincipalReference, Status> {
     model::parse_role_reference("role", text).map_err(refusal_to_status)
 }
 
-/// Validates the path, permissions boundary and tags of a new user, role or group. Fails if the
-/// cluster version does not support those that are set.
+/// Validates the path, permissions boundary and tags of a new user, role or group.
 fn parse_entity_options(
-    core: &NodeCore,
     path: &str,
     boundary: &str,
     requested_tags: Vec<v1::Tag>,
 ) -> Result<EntityOptions, Status> {
     let options = EntityOptions::new(path, boundary, parse_tags(requested_tags)?)
         .map_err(refusal_to_status)?;
-    if options.has_path() {
-        versions::require_version_of_strict_permissions(&core.replica, "paths of users and roles")?;
-    }
-    if options.has_boundary_or_tags() {
-        versions::require_iam(&core.replica)?;
-    }
     Ok(options)
 }
 
@@ -137,7 +107,7 @@ impl PoliciesService {
         &self,
         request: Request<v1::PutPolicyRequest>,
     ) -> Result<Response<v1::PutPolicyResponse>, Status> {
-        let caller = self.caller_requiring_policies(&request)?;
+        let caller = UnverifiedCaller::from_request(&request)?;
         let request = request.into_inner();
         let name = PolicyName::new_editable("policy_name", &request.policy_name)
             .map_err(refusal_to_status)?;
@@ -176,7 +146,7 @@ impl PoliciesService {
         &self,
         request: Request<v1::DeletePolicyRequest>,
     ) -> Result<Response<v1::DeletePolicyResponse>, Status> {
-        let caller = self.caller_requiring_policies(&request)?;
+        let caller = UnverifiedCaller::from_request(&request)?;
         let name = request.into_inner().policy_name;
         let name = PolicyName::new_editable("policy_name", &name).map_err(refusal_to_status)?;
         commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
@@ -192,10 +162,9 @@ impl PoliciesService {
         request: Request<v1::AttachPolicyRequest>,
     ) -> Result<Response<v1::AttachPolicyResponse>, Status> {
         use v1::attach_policy_request::Holder;
-        let caller = self.caller_requiring_policies(&request)?;
+        let caller = UnverifiedCaller::from_request(&request)?;
         let request = request.into_inner();
         let name = parse_policy_name(&request.policy_name)?;
-        versions::require_built_in_policy(&self.core, &name)?;
         let holder = match request.holder {
             Some(Holder::Principal(principal)) => parse_policy_holder(Some(principal), None)?,
             Some(Holder::GroupName(group)) => parse_policy_holder(None, Some(group))?,
@@ -214,7 +183,7 @@ impl PoliciesService {
         request: Request<v1::DetachPolicyRequest>,
     ) -> Result<Response<v1::DetachPolicyResponse>, Status> {
         use v1::detach_policy_request::Holder;
-        let caller = self.caller_requiring_policies(&request)?;
+        let caller = UnverifiedCaller::from_request(&request)?;
         let request = request.into_inner();
         let name = parse_policy_name(&request.policy_name)?;
         let holder = match request.holder {
@@ -235,14 +204,13 @@ impl PoliciesService {
         &self,
         request: Request<v1::SetPermissionsBoundaryRequest>,
     ) -> Result<Response<v1::SetPermissionsBoundaryResponse>, Status> {
-        let caller = self.caller_requiring_policies(&request)?;
+        let caller = UnverifiedCaller::from_request(&request)?;
         let request = request.into_inner();
         let principal = parse_principal(&request.principal)?;
         let boundary = match request.policy_name.as_str() {
             "" => None,
             name => Some(parse_policy_name(name)?),
         };
-        boundary.iter().try_for_each(|name| versions::require_built_in_policy(&self.core, name))?;
         commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
             model::set_permissions_boundary(ctx, by, &principal, boundary.as_ref(), request.replace)
         })
@@ -256,13 +224,10 @@ impl PoliciesService {
         &self,
         request: Request<v1::CreateGroupRequest>,
     ) -> Result<Response<v1::CreateGroupResponse>, Status> {
-        let caller = self.caller_requiring_policies(&request)?;
+        let caller = UnverifiedCaller::from_request(&request)?;
         let request = request.into_inner();
         let name = parse_group_name(&request.group_name)?;
-        let options = parse_entity_options(&self.core, &request.path, "", request.tags)?;
-        if options.has_path() {
-            versions::require_iam(&self.core.replica)?;
-        }
+        let options = parse_entity_options(&request.path, "", request.tags)?;
         let created = commit(&self.core, &caller, RequestEffect::Create, |ctx, by, _| {
             model::create_group(ctx, by, &name, &options)
         })
@@ -295,7 +260,7 @@ impl PoliciesService {
         &self,
         request: Request<v1::DeleteGroupRequest>,
     ) -> Result<Response<v1::DeleteGroupResponse>, Status> {
-        let caller = self.caller_requiring_policies(&request)?;
+        let caller = UnverifiedCaller::from_request(&request)?;
         let name = parse_group_name(&request.into_inner().group_name)?;
         commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
             model::delete_group(ctx, by, &name)
@@ -308,7 +273,7 @@ impl PoliciesService {
         &self,
         request: Request<v1::AddUserToGroupRequest>,
     ) -> Result<Response<v1::AddUserToGroupResponse>, Status> {
-        let caller = self.caller_requiring_policies(&request)?;
+        let caller = UnverifiedCaller::from_request(&request)?;
         let request = request.into_inner();
         let (group, user) =
             (parse_group_name(&request.group_name)?, parse_principal(&request.principal)?);
@@ -323,7 +288,7 @@ impl PoliciesService {
         &self,
         request: Request<v1::RemoveUserFromGroupRequest>,
     ) -> Result<Response<v1::RemoveUserFromGroupResponse>, Status> {
-        let caller = self.caller_requiring_policies(&request)?;
+        let caller = UnverifiedCaller::from_request(&request)?;
         let request = request.into_inner();
         let (group, user) =
             (parse_group_name(&request.group_name)?, parse_principal(&request.principal)?);
@@ -360,7 +325,7 @@ impl PoliciesService {
         &self,
         request: Request<v1::TagUserRequest>,
     ) -> Result<Response<v1::TagUserResponse>, Status> {
-        let caller = self.caller_requiring_policies(&request)?;
+        let caller = UnverifiedCaller::from_request(&request)?;
         let request = request.into_inner();
         let (principal, tags) = (parse_principal(&request.principal)?, parse_tags(request.tags)?);
         if tags.is_empty() {
@@ -377,7 +342,7 @@ impl PoliciesService {
         &self,
         request: Request<v1::UntagUserRequest>,
     ) -> Result<Response<v1::UntagUserResponse>, Status> {
-        let caller = self.caller_requiring_policies(&request)?;
+        let caller = UnverifiedCaller::from_request(&request)?;
         let request = request.into_inner();
         let principal = parse_principal(&request.principal)?;
         let keys = TagKeys::new("tag_keys", request.tag_keys).map_err(refusal_to_status)?;
@@ -393,16 +358,12 @@ impl PoliciesService {
         &self,
         request: Request<v1::CreateUserRequest>,
     ) -> Result<Response<v1::CreateUserResponse>, Status> {
-        let caller = self.caller_requiring_sessions(&request)?;
+        let caller = UnverifiedCaller::from_request(&request)?;
         let request = request.into_inner();
         let name = PrincipalName::new("principal_name", &request.principal_name)
             .map_err(refusal_to_status)?;
-        let options = parse_entity_options(
-            &self.core,
-            &request.path,
-            &request.permissions_boundary,
-            request.tags,
-        )?;
+        let options =
+            parse_entity_options(&request.path, &request.permissions_boundary, request.tags)?;
         let created = commit(&self.core, &caller, RequestEffect::Create, |ctx, by, entropy| {
             model::create_user(ctx, by, &name, &options, entropy)
         })
@@ -418,7 +379,7 @@ impl PoliciesService {
         &self,
         request: Request<v1::DeleteUserRequest>,
     ) -> Result<Response<v1::DeleteUserResponse>, Status> {
-        let caller = self.caller_requiring_sessions(&request)?;
+        let caller = UnverifiedCaller::from_request(&request)?;
         let request = request.into_inner();
         let user = parse_principal(&request.principal)?;
         let pruned_by = parse_pruned_by(&request.pruned_by)?;
@@ -435,7 +396,7 @@ impl PoliciesService {
         &self,
         request: Request<v1::SetCertificateLoginRequest>,
     ) -> Result<Response<v1::SetCertificateLoginResponse>, Status> {
-        let caller = self.caller_requiring_sessions(&request)?;
+        let caller = UnverifiedCaller::from_request(&request)?;
         let v1::SetCertificateLoginRequest { principal: user, allowed, certificate_id } =
             request.into_inner();
         let invalid = |problem| errors::invalid_argument("certificate_id", problem);
@@ -444,10 +405,7 @@ impl PoliciesService {
             _ if !allowed => {
                 return Err(invalid("needs allowed; RevokeCertificate ends one certificate"));
             }
-            id => {
-                versions::require_revocations(&self.core.replica)?;
-                Some(id.parse().map_err(invalid)?)
-            }
+            id => Some(id.parse().map_err(invalid)?),
         };
         let user = parse_principal(&user)?;
         commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
@@ -462,16 +420,12 @@ impl PoliciesService {
         &self,
         request: Request<v1::CreateRoleRequest>,
     ) -> Result<Response<v1::CreateRoleResponse>, Status> {
-        let caller = self.caller_requiring_sessions(&request)?;
+        let caller = UnverifiedCaller::from_request(&request)?;
         let request = request.into_inner();
         let name =
             PrincipalName::new("role_name", &request.role_name).map_err(refusal_to_status)?;
-        let options = parse_entity_options(
-            &self.core,
-            &request.path,
-            &request.permissions_boundary,
-            request.tags,
-        )?;
+        let options =
+            parse_entity_options(&request.path, &request.permissions_boundary, request.tags)?;
         if request.trust_policy.is_empty() {
             return Err(errors::invalid_argument("trust_policy", "is required"));
         }
@@ -520,7 +474,7 @@ impl PoliciesService {
         &self,
         request: Request<v1::UpdateRoleRequest>,
     ) -> Result<Response<v1::UpdateRoleResponse>, Status> {
-        let caller = self.caller_requiring_sessions(&request)?;
+        let caller = UnverifiedCaller::from_request(&request)?;
         let request = request.into_inner();
         let principal = parse_iam_role(&request.role)?;
         let settings = RoleSettings::new(
@@ -542,7 +496,7 @@ impl PoliciesService {
         &self,
         request: Request<v1::DeleteRoleRequest>,
     ) -> Result<Response<v1::DeleteRoleResponse>, Status> {
-        let caller = self.caller_requiring_sessions(&request)?;
+        let caller = UnverifiedCaller::from_request(&request)?;
         let request = request.into_inner();
         let principal = parse_iam_role(&request.role)?;
         let pruned_by = parse_pruned_by(&request.pruned_by)?;
@@ -559,12 +513,11 @@ impl PoliciesService {
         &self,
         request: Request<v1::RevokeSessionsRequest>,
     ) -> Result<Response<v1::RevokeSessionsResponse>, Status> {
-        let caller = self.caller_requiring_sessions(&request)?;
+        let caller = UnverifiedCaller::from_request(&request)?;
         let v1::RevokeSessionsRequest { role, user } = request.into_inner();
         let principal = if user.is_empty() {
             parse_iam_role(&role)?
         } else if role.is_empty() {
-            versions::require_revocations(&self.core.replica)?;
             parse_principal(&user)?
         } else {
             return Err(errors::invalid_argument("user", "can't be given with role"));
@@ -585,7 +538,7 @@ impl PoliciesService {
         &self,
         request: Request<v1::PutIdentityProviderRequest>,
     ) -> Result<Response<v1::PutIdentityProviderResponse>, Status> {
-        let caller = self.caller_requiring_sessions(&request)?;
+        let caller = UnverifiedCaller::from_request(&request)?;
         let provider = request.into_inner().provider;
         providers::put_identity_provider(&self.core, &caller, provider).await.map(Response::new)
     }
@@ -606,7 +559,7 @@ impl PoliciesService {
         &self,
         request: Request<v1::DeleteIdentityProviderRequest>,
     ) -> Result<Response<v1::DeleteIdentityProviderResponse>, Status> {
-        let caller = self.caller_requiring_sessions(&request)?;
+        let caller = UnverifiedCaller::from_request(&request)?;
         let name =
             model::provider_name("url", &request.into_inner().url).map_err(refusal_to_status)?;
         commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
@@ -626,40 +579,6 @@ impl PoliciesService {
         simulate::simulate_principal_policy(&self.core, &caller, request.into_inner())
             .await
             .map(Response::new)
-    }
-
-    /// Handles `SetStrictPermissions`: sets whether a parameter that needs an additional action in
-    /// AWS, such as a new key's tags, needs it here too.
-    async fn set_strict_permissions(
-        &self,
-        request: Request<v1::SetStrictPermissionsRequest>,
-    ) -> Result<Response<v1::SetStrictPermissionsResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        versions::require_version_of_strict_permissions(&self.core.replica, "strict permissions")?;
-        let enabled = request.into_inner().enabled;
-        commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
-            model::set_strict_permissions(ctx, by, enabled)
-        })
-        .await?;
-        Ok(Response::new(v1::SetStrictPermissionsResponse { unchanged: caller.changed_nothing() }))
-    }
-
-    /// Handles `GetStrictPermissions`: returns whether the cluster has strict permissions and IAM
-    /// permissions turned on.
-    async fn get_strict_permissions(
-        &self,
-        request: Request<v1::GetStrictPermissionsRequest>,
-    ) -> Result<Response<v1::GetStrictPermissionsResponse>, Status> {
-        let (caller, operation) =
-            (UnverifiedCaller::from_request(&request)?, Operation::GetStrictPermissions);
-        let settings = read(&self.core, &caller, operation, None, |ctx, by| {
-            let iam = model::iam_permissions(ctx, by)?;
-            let strict = model::strict_permissions(ctx, by)?;
-            Ok(strict.and_then(|enabled| {
-                Ok(v1::GetStrictPermissionsResponse { enabled, iam_permissions: iam? })
-            }))
-        });
-        settings.await.map(Response::new)
     }
 
     /// Handles `SetApprovalRule`: sets whether dangerous changes need another administrator's

@@ -13,7 +13,6 @@ use strongroom_node::{
         errors,
     },
     core::NodeCore,
-    membership::versions::require_checklist,
 };
 use strongroom_wire::v1;
 use tonic::Status;
@@ -27,7 +26,6 @@ pub(super) async fn list_risks(
 ) -> Result<v1::ListRisksResponse, Status> {
     /// The operation as which `ListRisks` is authorised.
     const OPERATION: Operation = Operation::ListRisks;
-    require_checklist(&core.replica, "the production checklist")?;
     let node = Arc::clone(core);
     let risks = search(core, caller, OPERATION, move |ctx, by| {
         if_allowed(model::check_operation_allowed(ctx, by, OPERATION, None), |()| {
@@ -46,7 +44,6 @@ pub(super) async fn accept_risk(
 ) -> Result<v1::AcceptRiskResponse, Status> {
     /// The operation as which `AcceptRisk` is authorised.
     const OPERATION: Operation = Operation::AcceptRisk;
-    require_checklist(&core.replica, "the production checklist")?;
     let cluster = core.lifecycle.serving_cluster().map_err(|phase| errors::sealed(phase.name()))?;
     let item =
         checklist::items(&cluster).find(|item| item.id == request.risk_id).ok_or_else(|| {

@@ -366,6 +366,7 @@ pub(crate) fn seal_status(core: &NodeCore) -> v1::SealStatusResponse {
         commit: strongroom_node::version::commit().to_owned(),
         cluster_version_max: strongroom_model::ClusterInfo::VERSION_KNOWN,
         ceremonies: waiting::list(core),
+        upgrade_halt: strongroom_node::cluster::leadership::upgrade_halt(core).unwrap_or_default(),
         ..custody::status(core, records.as_ref())
     }
 }
@@ -613,7 +614,7 @@ impl SealService {
         request: Request<v1::MarkClusterSealedRequest>,
     ) -> Result<Response<v1::MarkClusterSealedResponse>, Status> {
         let caller = UnverifiedCaller::from_request(&request)?;
-        let nodes_sealed = request.get_ref().seal_nodes && cluster_seal::is_possible(&self.core);
+        let nodes_sealed = request.get_ref().seal_nodes;
         let marked = nodes_sealed || marks::is_seal_mark_needed(&self.core);
         if marked {
             self.require_operator(&caller, Operation::Seal).await?;

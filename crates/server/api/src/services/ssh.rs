@@ -10,7 +10,6 @@ use strongroom_node::{
         errors,
     },
     core::NodeCore,
-    membership::versions::require_kmip_and_ssh,
 };
 use strongroom_wire::v1;
 use tonic::{Request, Response, Status};
@@ -36,7 +35,6 @@ impl SshService {
             (&message.host_key, message.forwarded),
         );
         let validated = validated.map_err(|refusal| errors::refused(&refusal))?;
-        require_kmip_and_ssh(&self.0.replica)?;
         let signed =
             commit_blocking(&self.0, caller, RequestEffect::Use, move |ctx, by, entropy| {
                 model::sign_ssh_message(ctx, by, &validated, entropy)
@@ -58,7 +56,6 @@ impl SshService {
             message.ttl_seconds,
         );
         let validated = validated.map_err(|refusal| errors::refused(&refusal))?;
-        require_kmip_and_ssh(&self.0.replica)?;
         let signed =
             commit_blocking(&self.0, caller, RequestEffect::Use, move |ctx, by, entropy| {
                 model::sign_ssh_certificate(ctx, by, &validated, entropy)

@@ -58,7 +58,7 @@ pub async fn run_audit_feeds(core: Arc<NodeCore>) {
         core.monitoring.warnings.set_expiry(Kind::FeedCertificateExpiry, expiries.min());
         final_deliveries.start_for_removed_feeds(&core, feeds.as_deref(), size);
         let mut before = std::mem::take(&mut running);
-        for feed in feeds.into_iter().flatten().filter(|feed| !feed.is_paused) {
+        for feed in feeds.into_iter().flatten().filter(|feed| !feed.is_paused && !feed.is_held) {
             let key = (feed.row.set_at, feed.row.target.name.clone());
             let mut task = before.remove(&key).unwrap_or_default();
             if task.try_join_next().is_some() || task.is_empty() {
@@ -176,10 +176,7 @@ async fn deliver_batch(
         let model::ClusterInfo { id, partition, region, account, .. } = &*secrets.cluster;
         let [partition, region, account] =
             [partition.as_str(), region.as_str(), account.as_str()].map(str::to_owned);
-        let event_names =
-            feed.row.target.event_names.unwrap_or(secrets.cluster.default_event_names());
-        let source =
-            ExportSource { cluster: id.to_string(), partition, region, account, event_names };
+        let source = ExportSource { cluster: id.to_string(), partition, region, account };
         let format =
             feed.row.target.format.parse().map_err(|problem| anyhow!("its format {problem}"))?;
         (

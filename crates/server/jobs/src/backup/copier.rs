@@ -211,7 +211,7 @@ impl LogCopier {
             ) && let Some(fork) =
                 forks::survey_location(core, &timeline, progress, SurveyScope::Tail)
                     .await?
-                    .fork_step(progress)?
+                    .fork_step(progress)
             {
                 return Ok(Some(fork));
             }
@@ -245,7 +245,7 @@ impl LogCopier {
             Some(_) => SurveyScope::Tail,
         };
         let survey = forks::survey_location(core, timeline, progress, scope).await?;
-        let fork = survey.fork_step(progress)?;
+        let fork = survey.fork_step(progress);
         if fork.is_some() || no_pruning.is_none() {
             return Ok(fork);
         }

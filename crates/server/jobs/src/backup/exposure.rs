@@ -13,7 +13,7 @@ use std::{
 
 use anyhow::Context as _;
 use strongroom_base::{LogIndex, UnixMillis};
-use strongroom_model::{self as model, ClusterInfo, RowTable, TypedRow};
+use strongroom_model::{self as model, RowTable, TypedRow};
 use strongroom_node::{
     commit::internal_transactions, core::NodeCore, membership::restore::losses::MATERIAL_TABLES,
     monitoring::sample::UnbackedMaterial, replica::backups, secrets::Secrets,
@@ -118,9 +118,6 @@ fn count_unbacked_material(
     let plain =
         |name| strongroom_state::read_plain_record(&tables, name)?.context("it was never unsealed");
     let cluster = plain(PlainName::Cluster)?;
-    let has_journal =
-        ClusterInfo::decode(&cluster.value)?.version >= ClusterInfo::VERSION_WITH_CONTINUOUS_BACKUP;
-    anyhow::ensure!(has_journal, "a member runs an older program");
 
     let progress = backups::read(&tables)?;
     let stored = progress.last_backed_up_index();

@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{anyhow, ensure};
+use anyhow::anyhow;
 use futures::{StreamExt as _, stream};
 use strongroom_backup_format::{BackupFileHeader, TimelineFork, segment::SignedLogSegment};
 use strongroom_base::{LogIndex, PlantedBug, planted};
@@ -143,32 +143,15 @@ impl BackupLocationSurvey {
         !self.foreign_files.is_empty() || !self.unreported_timelines.is_empty()
     }
 
-    /// Returns the step that records a fork, or `None` if there is none. Fails if there is a fork
-    /// but the cluster version does not support new timelines.
-    pub(super) fn fork_step(
-        &self,
-        progress: &BackupProgress,
-    ) -> anyhow::Result<Option<LogCopyStep>> {
+    /// Returns the step that records a fork, or `None` if there is none.
+    pub(super) fn fork_step(&self, progress: &BackupProgress) -> Option<LogCopyStep> {
         let problem =
             match (self.foreign_files.first(), self.unreported_timelines.first_key_value()) {
                 (Some((_, path)), _) => format!("{path} has changes that this cluster lacks"),
                 (None, Some((id, (name, _)))) => format!("{name} is of another branch, {id}"),
-                (None, None) => return Ok(None),
+                (None, None) => return None,
             };
         let problem = format!("{problem}: the disks were rolled back, or a copy of them has run");
-        // During an upgrade, an old fork must not stop continuous backup, which would also block
-        // new keys.
-        let is_behind = |(index, _): &(u64, String)| *index <= progress.copied.0;
-        if !progress.supports_timelines
-            && progress.is_copying_log()
-            && self.foreign_files.iter().all(is_behind)
-        {
-            return Ok(None);
-        }
-        ensure!(
-            progress.supports_timelines,
-            "{problem}. Upgrade all members, so that the cluster can begin a branch"
-        );
 
         // The other side of a known fork is no reason to start yet another timeline, or two running
         // copies would do so forever.
@@ -187,13 +170,13 @@ impl BackupLocationSurvey {
         let common =
             forks.filter(|it| !is_own(it)).map(|it| it.shared_through).fold(shared, u64::min);
         let common_backups = self.own_backups.values().filter(|header| header.index <= common);
-        Ok(Some(LogCopyStep::Fork(DetectedFork {
+        Some(LogCopyStep::Fork(DetectedFork {
             events: common_backups.map(|it| it.audit_size).max().unwrap_or(0)..self.audit_size,
             problem,
             new_timelines: self.unreported_timelines.keys().cloned().collect(),
             next_timeline_id: must_leave.then(|| (random_u64() >> 32) as u32),
             shared_through: LogIndex(shared),
-        })))
+        }))
     }
 }
 

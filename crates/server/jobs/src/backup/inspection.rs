@@ -140,13 +140,13 @@ impl BackupLocationInspector {
             self.inspected_timeline = Arc::downgrade(&timeline);
             self.listed_file_count = survey.listed_files.len() + survey.segments.files.len();
             let reread_share = if is_known { elapsed.div_duration_f64(interval) } else { 0.0 };
-            if let Some(fork) = survey.fork_step(&progress)? {
+            if let Some(fork) = survey.fork_step(&progress) {
                 return Ok(Some(fork));
             }
             let being_written = timeline.fork_detection.lock().newest_backup.clone();
             let points =
                 compare_restore_points(&survey, &restore_points, keep, being_written.as_deref());
-            if points.is_some() && progress.supports_findings {
+            if points.is_some() {
                 return Ok(points);
             }
             match self.inspect(&timeline, &survey, &progress, &last, reread_share).await? {
@@ -190,11 +190,7 @@ impl BackupLocationInspector {
     ) -> anyhow::Result<Option<LogCopyStep>> {
         let base = &progress.base;
         let reachable_again_step = progress.unreachable.then(|| LogCopyStep::Listed(base.clone()));
-        if base.name.is_empty()
-            && progress.supports_timelines
-            && !progress.is_copying_log()
-            && !progress.has_gap()
-        {
+        if base.name.is_empty() && !progress.is_copying_log() && !progress.has_gap() {
             return Ok(Some(adopt_last_backup(survey, last)));
         }
         if base.name.is_empty()
@@ -236,11 +232,8 @@ impl BackupLocationInspector {
             Ok(step) => return step,
             Err(error) => format!("the place can't be checked: {error:#}"),
         };
-        match (self.consecutive_failures, progress.supports_timelines) {
-            (1, _) => None,
-            (_, true) => (!progress.unreachable).then_some(LogCopyStep::Unreachable(problem)),
-            (_, false) => (!progress.failing).then_some(LogCopyStep::Failed(problem)),
-        }
+        (self.consecutive_failures != 1 && !progress.unreachable)
+            .then_some(LogCopyStep::Unreachable(problem))
     }
 }
 

@@ -21,7 +21,7 @@ pub(super) async fn find_other_writer(
     survey: &BackupLocationSurvey,
     progress: &BackupProgress,
 ) -> anyhow::Result<Option<LogCopyStep>> {
-    if !progress.supports_findings || !progress.findings.other_writer.is_empty() {
+    if !progress.findings.other_writer.is_empty() {
         return Ok(None);
     }
     let began_ms = if progress.timelines.forks.is_empty() {

@@ -314,13 +314,11 @@ async fn survey_and_record_fork(
         return Err(ScheduledBackupError::Forked);
     }
     let survey = forks::survey_location(core, timeline, &progress, scope).await;
-    match survey.and_then(|survey| Ok((survey.fork_step(&progress)?, survey))) {
-        Ok((Some(fork), _)) => {
-            copier::record_log_copy_step(core, &progress, &fork).await;
-            Err(ScheduledBackupError::Forked)
-        }
-        surveyed => Ok(surveyed.map(|(_, survey)| survey)),
+    if let Some(fork) = survey.as_ref().ok().and_then(|survey| survey.fork_step(&progress)) {
+        copier::record_log_copy_step(core, &progress, &fork).await;
+        return Err(ScheduledBackupError::Forked);
     }
+    Ok(survey)
 }
 
 /// Writes a new backup to the backup location, and reads it back. Returns its file name and

@@ -113,13 +113,10 @@ impl OwnTimeline {
         core: &NodeCore,
         segment: &SignedLogSegment,
     ) -> Result<(), SegmentError> {
-        // Use tagged names only if the cluster version allows it: a leader that runs an older
-        // program would not recognise them.
-        let needs_tag = core.replica.backups.progress().supports_timelines
-            && *self
-                .replaces_files
-                .get_or_try_init(|| self.location.replaces_files(core.node))
-                .await?;
+        let needs_tag = *self
+            .replaces_files
+            .get_or_try_init(|| self.location.replaces_files(core.node))
+            .await?;
         let is_its_key = |key: &[u8]| key == self.public_key;
         let file = self
             .segment_folder()

@@ -13,6 +13,7 @@ use strongroom_model::{ClusterInfo, Key, KeyOrigin, RowId, RowTable, TypedRow};
 use strongroom_node::{
     commit::errors,
     entropy::random_id,
+    membership::migration::{self, StateRows},
     membership::restore::{losses::each_row, parcel, replay::BackupReplayer},
     secrets::{RowCipher, records},
     text::hex,
@@ -20,7 +21,9 @@ use strongroom_node::{
 use strongroom_operations::Reason;
 use strongroom_state::TablesReader;
 use strongroom_storage::{DataDir, StateDb, StateOptions};
-use strongroom_wire::v1::{ListChangesResponse, ReplayAction, ReplayProgress, ReplayStep};
+use strongroom_wire::v1::{
+    ListChangesResponse, ListHeldChangesResponse, ReplayAction, ReplayProgress, ReplayStep,
+};
 use tempfile::TempDir;
 
 pub use self::new_secrets::{NewBackup, NewSecretsRequest};
@@ -142,6 +145,19 @@ impl TrialRestore {
         let tables = self.replayer.tables()?;
         let (unsealed, cluster) = unwrap_backup_keyring(&tables, shares)?;
         parcel::pack(&tables, RowCipher::new(unsealed.keyring(), &cluster), id)
+    }
+
+    /// Lists what the migration would hold back in a cluster with the restored state.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the shares don't unlock the state, or if a row is damaged.
+    pub fn held_changes(&self, shares: &[&str]) -> anyhow::Result<ListHeldChangesResponse> {
+        let tables = self.replayer.tables()?;
+        let (unsealed, cluster) = unwrap_backup_keyring(&tables, shares)?;
+        let rows =
+            StateRows { tables: &tables, cipher: RowCipher::new(unsealed.keyring(), &cluster) };
+        Ok(migration::to_message(&strongroom_model::migration::held_changes(&rows)?))
     }
 
     /// Scrubs the restored state as a starting node does, and decrypts every row.

@@ -17,7 +17,7 @@ use self::{
     fitness::{FitnessWatch, VoterFitness},
     preference::LeaderPreference,
 };
-use crate::{cluster::member_list, core::NodeCore, secrets::lifecycle::SealLifecycle};
+use crate::{cluster::member_list, core::NodeCore, secrets::lifecycle::NodePhase};
 
 /// How often the node checks whether it should hand over leadership.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -33,7 +33,7 @@ pub async fn watch(core: Arc<NodeCore>) {
     let mut fitness = FitnessWatch::default();
     loop {
         tick.tick().await;
-        if can_verify_batches(&core.lifecycle) {
+        if can_lead(&core) {
             fitness.hand_over_if_due(&core).await;
             preference.hand_over_if_due(&core).await;
             continue;
@@ -71,17 +71,34 @@ pub async fn hand_over(core: &NodeCore, to: NodeId, reason: &str) -> Result<(), 
     result
 }
 
-/// Whether this node can verify batches as the leader: it is unsealed, and its state has been
-/// verified against a quorum.
-fn can_verify_batches(lifecycle: &SealLifecycle) -> bool {
-    lifecycle.phase().has_secrets() && lifecycle.verification().is_complete()
+/// Whether this node can do a leader's work: it has its secrets, its state has been verified against
+/// a quorum, and no halted upgrade keeps it from serving.
+fn can_lead(core: &NodeCore) -> bool {
+    core.lifecycle.phase().has_secrets() && is_verified(core)
+}
+
+/// Whether this node tells the other members that it is verified, so that they may hand leadership
+/// to it.
+#[must_use]
+pub fn is_verified(core: &NodeCore) -> bool {
+    core.lifecycle.verification().is_complete() && upgrade_halt(core).is_none()
+}
+
+/// Returns why this node neither serves nor leads, and what to do, if an upgrade is halted.
+#[must_use]
+pub fn upgrade_halt(core: &NodeCore) -> Option<String> {
+    core.cluster
+        .upgrade_halt
+        .lock()
+        .clone()
+        .filter(|_| core.lifecycle.phase() == NodePhase::Verifying)
 }
 
 /// Whether this node is preferred as the leader, and could serve as one.
 #[must_use]
 pub fn wants_to_lead(core: &NodeCore) -> bool {
     core.config.raft.preferred_leader
-        && can_verify_batches(&core.lifecycle)
+        && can_lead(core)
         && !core.replica.disk.is_low() && fitness::is_fit(core)
         && !*core.draining.borrow()
         // A member that is being removed would have to hand over again.

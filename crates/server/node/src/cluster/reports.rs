@@ -17,7 +17,6 @@ use std::{
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use parking_lot::RwLock;
 use strongroom_base::{BarrierEpoch, Incarnation, LogIndex, NodeId, Term, UnixMillis};
-use strongroom_operations::legacy;
 use strongroom_raft::{PeerChannel, PeerPool};
 use strongroom_wire::peer::{self, node_client::NodeClient};
 
@@ -282,8 +281,7 @@ impl MemberReports {
             && status.code() == tonic::Code::PermissionDenied
         {
             self.refused_as_removed.write().insert(node, Instant::now());
-            let is_final = status.metadata().contains_key(strongroom_raft::REMOVED_METADATA_KEY)
-                || legacy::is_node_removed_message(status.message());
+            let is_final = status.metadata().contains_key(strongroom_raft::REMOVED_METADATA_KEY);
             self.was_removed.fetch_or(is_final, Relaxed);
         }
         let response = response?;

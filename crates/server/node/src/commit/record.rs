@@ -2,8 +2,8 @@
 
 use strongroom_base::{AttemptId, RequestId};
 use strongroom_model::{
-    AttemptMetadata, AuthenticatedCaller, ClusterInfo, Decision, DecisionContext,
-    EncodedTransaction, TransactionTooLarge, journal,
+    AttemptMetadata, AuthenticatedCaller, Decision, DecisionContext, EncodedTransaction,
+    TransactionTooLarge, journal,
 };
 
 use crate::{
@@ -33,17 +33,13 @@ pub(crate) fn attempt_metadata(
     }
 }
 
-/// Like `attempt_metadata`, but adds the request's details for the audit body, if every member of
-/// `cluster` can read them.
+/// Like `attempt_metadata`, but adds the request's details for the audit body.
 #[must_use]
 pub(crate) fn attempt_metadata_with_details(
     core: &NodeCore,
-    cluster: &ClusterInfo,
     caller: Option<&UnverifiedCaller>,
 ) -> AttemptMetadata {
-    let details = caller
-        .filter(|_| cluster.version >= ClusterInfo::VERSION_WITH_REQUESTS)
-        .map(|caller| caller.details.clone());
+    let details = caller.map(|caller| caller.details.clone());
     AttemptMetadata { details, ..attempt_metadata(core, caller) }
 }
 
@@ -60,7 +56,7 @@ pub(super) fn encode(
     let context = journal::JournalContext {
         ctx,
         caller: by,
-        attempt_metadata: &attempt_metadata_with_details(core, &secrets.cluster, caller),
+        attempt_metadata: &attempt_metadata_with_details(core, caller),
         has_room: &|person| core.commit.journal.has_room(person, is_administrator),
     };
     // A key operation has no journal entry, so for it this only builds and encrypts the audit record.

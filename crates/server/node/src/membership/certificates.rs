@@ -34,7 +34,6 @@ use crate::{
         internal_transactions::{self, InternalTransactionError},
     },
     core::NodeCore,
-    membership::members,
 };
 
 /// The minimum interval between two certificates that this node issues to one member, because each
@@ -70,7 +69,6 @@ pub async fn issue(
     request: &SigningRequest,
     secret: Option<&[u8]>,
 ) -> Result<String, Status> {
-    members::require_version(&core.replica)?;
     if secret.is_none() && !core.membership.renewal_limiter.try_renew(node) {
         return Err(errors::overloaded("certificates for one node"));
     }

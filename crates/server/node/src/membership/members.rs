@@ -14,10 +14,8 @@ use std::{
 };
 
 use strongroom_base::NodeId;
-use strongroom_model::{ClusterInfo, DesiredMemberList};
-use strongroom_operations::Reason;
+use strongroom_model::DesiredMemberList;
 use strongroom_raft::{Member, MembershipStep, RaftRole, RaftStatus};
-use tonic::Status;
 
 use self::plan::{MembershipAction, MembershipView, ObservedMember};
 use crate::{
@@ -26,10 +24,8 @@ use crate::{
         member_list::{desired_members, voters},
         reports::MemberReport,
     },
-    commit::errors,
     core::NodeCore,
     monitoring::warnings::Kind,
-    replica::ReplicaParts,
     secrets::{lifecycle::NodePhase, records::RecordsError},
 };
 
@@ -47,25 +43,6 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The minimum interval between two log lines about the same obstacle, and between two tries of a
 /// member's new address.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(30);
-
-/// Requires a cluster version that supports the list of desired members and invitations.
-///
-/// # Errors
-///
-/// `MEMBER_TOO_OLD`.
-pub fn require_version(replica: &ReplicaParts) -> Result<(), Status> {
-    let needed = ClusterInfo::VERSION_WITH_MEMBERS;
-    if crate::secrets::records::read_plain_records(&replica.state)
-        .is_ok_and(|it| it.cluster.version < needed)
-    {
-        return Err(errors::precondition(
-            Reason::MemberTooOld,
-            "a member runs an older program: run the same version on all members, and unseal a \
-             majority once",
-        ));
-    }
-    Ok(())
-}
 
 /// Returns why removing `node` would cost the cluster its quorum or its last unsealed node, or
 /// `None` if that is safe. Contacts the other members to find out.

@@ -39,7 +39,7 @@ use crate::{
     commit::{caller::UnverifiedCaller, errors, record},
     core::NodeCore,
     entropy::random_id,
-    membership::{form, versions},
+    membership::{form, migration},
 };
 
 /// How long a restore waits for the new cluster to elect its first leader before it responds.
@@ -378,13 +378,7 @@ async fn form_cluster(
     require_new_ca(core, &contents.cluster)?;
     let members = form::collect_members(core, false).await?;
     wait_for_recall(&core.cluster).await;
-    if versions::supported_by_all(core).await < ClusterInfo::VERSION_KNOWN {
-        return Err(errors::precondition(
-            Reason::MemberTooOld,
-            "a member runs an older program, which can't take part in a restored cluster: run the \
-             same version on all members",
-        ));
-    }
+    migration::require_no_older_member(core).await?;
     let facts = [
         facts::seal_epoch(contents.seal.seal_epoch),
         facts::log_index(contents.index),

@@ -77,7 +77,7 @@ kinds! {
     /// Somebody's changes are only counted in the journal of changes, or the journal can't be
     /// pruned.
     ChangeJournal = "change_journal",
-    /// The cluster version can't be raised.
+    /// An upgrade is halted, or a step of its migration fails.
     ClusterVersion = "cluster_version",
     /// The audit log will fill the disk.
     DiskFilling = "disk_filling",
@@ -103,6 +103,8 @@ kinds! {
     MemberChange = "member_change",
     /// A node calls this one, but can't be called.
     MemberUnreachable = "member_unreachable",
+    /// The migration holds something back until an administrator accepts it.
+    Migration = "migration",
     /// An operator's certificate is about to expire.
     OperatorCertificateExpiry = "operator_certificate_expiry",
     /// A preferred member does not take over leadership.

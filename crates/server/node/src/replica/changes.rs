@@ -11,8 +11,7 @@ use strongroom_wire::v1;
 /// Returns the time since which the journal contains every change, in Unix milliseconds.
 #[must_use]
 pub fn complete_from_ms(ctx: &DecisionContext<'_>) -> u64 {
-    let began_ms = if ctx.cluster.has_journal() { ctx.cluster.journal_since_ms } else { u64::MAX };
-    began_ms.max(ctx.cluster_time.0.saturating_sub(limits::JOURNAL_KEPT_MS))
+    ctx.cluster.journal_since_ms.max(ctx.cluster_time.0.saturating_sub(limits::JOURNAL_KEPT_MS))
 }
 
 /// Converts a journal entry to its gRPC message.

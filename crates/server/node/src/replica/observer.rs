@@ -12,7 +12,7 @@ use std::{
 };
 
 use strongroom_base::{LogIndex, UnixMillis};
-use strongroom_model::{ClusterInfo, RowId, RowTable};
+use strongroom_model::{RowId, RowTable};
 use strongroom_raft::{ApplyObserver, MemberListTracker};
 use strongroom_state::{AppliedEffects, BatchRefusal, CommandOutcome, RefusalCause};
 use strongroom_storage::{DataDir, RaftLog, StateDb};
@@ -71,12 +71,11 @@ pub(crate) struct NodeApplyObserver {
 }
 
 impl NodeApplyObserver {
-    /// Switches to the formats that every member understands at the current cluster version. The
-    /// original formats always work, so they are used if the version can't be read.
+    /// Chooses the checksum of the log and the hash of signed batches. Every cluster version accepts
+    /// the original ones, so they are used until an outdated version is raised.
     pub(crate) fn cluster_changed(&self) {
-        let version =
-            records::read_plain_records(&self.state).map_or(0, |records| records.cluster.version);
-        let is_fast = version >= ClusterInfo::VERSION_WITH_FAST_HASHES;
+        let is_fast = records::read_plain_records(&self.state)
+            .is_ok_and(|records| !records.cluster.is_outdated());
         self.log.use_crc(is_fast);
         self.signatures.use_blake3(is_fast);
     }

@@ -171,11 +171,7 @@ impl CeremonyRecorder {
         facts: &[AuditFact],
     ) {
         let mut facts = facts.to_vec();
-        if let Some(id) = caller.info.certificates.caller
-            && crate::secrets::records::read_plain_records(&core.replica.state).is_ok_and(
-                |records| records.cluster.version >= model::ClusterInfo::VERSION_WITH_REQUESTS,
-            )
-        {
+        if let Some(id) = caller.info.certificates.caller {
             facts.push(AuditFact::Number(FactName::Certificate, id.0));
         }
         self.store_in_backlog(core, operation, None, &facts).await;
@@ -283,6 +279,12 @@ pub async fn run(core: Arc<NodeCore>) {
         steps.truncate(STEPS_PER_BATCH_MAX);
         if steps.is_empty() {
             arrival.await;
+            continue;
+        }
+        let records = crate::secrets::records::read_plain_records(&core.replica.state);
+        if records.is_ok_and(|records| records.cluster.is_outdated()) {
+            // An older program may not know these steps, so they wait until the version is raised.
+            tokio::time::sleep(RETRY_PAUSE).await;
             continue;
         }
         let is_unsealed = core.lifecycle.phase().has_secrets();

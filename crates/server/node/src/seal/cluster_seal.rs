@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use strongroom_audit::Operation;
 use strongroom_base::limits;
-use strongroom_model::{self as model, ClusterInfo};
+use strongroom_model::{self as model};
 use strongroom_state::TransactionVerdict;
 use tonic::Status;
 
@@ -27,13 +27,6 @@ pub async fn run(core: Arc<NodeCore>) {
             tracing::warn!("the cluster was sealed; all secrets are wiped from this node's memory");
         }
     }
-}
-
-/// Whether the cluster version guarantees that every member honours a cluster-wide seal.
-#[must_use]
-pub fn is_possible(core: &NodeCore) -> bool {
-    records::read_plain_records(&core.replica.state)
-        .is_ok_and(|records| records.cluster.version >= ClusterInfo::VERSION_WITH_CLUSTER_SEAL)
 }
 
 /// Seals the whole cluster. Afterwards nothing is admitted from a node that was unsealed before.

@@ -18,7 +18,6 @@ use tonic::Status;
 use crate::{
     commit::{caller::UnverifiedCaller, errors, internal_transactions},
     core::NodeCore,
-    membership::versions,
     monitoring::warnings::Kind,
     seal::{ceremony::ShareSubmitError, holder_files, unsealers},
     secrets::{
@@ -107,7 +106,6 @@ pub(super) async fn change_seal_config(
     serving()?;
     for _ in 0..limits::DECISIONS_MAX {
         core.replica.reads.wait(caller.deadline().0).await.map_err(|_| errors::no_quorum())?;
-        versions::require_custody(&core.replica)?;
         let PlainRecords { mut seal, cluster, revisions, .. } =
             records::read_plain_records(&core.replica.state)
                 .map_err(|error| errors::internal(&error))?;
@@ -164,8 +162,6 @@ pub async fn verify_share(
     file: &v1::VerifyShareRequest,
 ) -> Result<v1::VerifyShareResponse, ShareSubmitError> {
     let known = holder_files::known_to(core, file)?;
-    // Older members could not apply the audit record of a refusal.
-    versions::require_custody(&core.replica)?;
     let index = Share::parse(text).map_err(|error| ShareSubmitError::Share(error.into()))?.index();
     let (mut holder, mut refusal) = (None, None);
     let changed = change_seal_config(
@@ -179,9 +175,7 @@ pub async fn verify_share(
             refusal = config.check_share_text(text).err();
             refusal.map_or(Ok(()), |_| Err(Status::invalid_argument("the share is refused")))?;
             seal.record_shares_verified(&[index], core.clock.now());
-            if cluster.version >= ClusterInfo::VERSION_WITH_HOLDER_FILES {
-                holder_files::record(core, seal, index, &known);
-            }
+            holder_files::record(core, seal, index, &known);
             holder = holder_statuses(seal).into_iter().nth(usize::from(index) - 1);
             Ok(())
         },
@@ -212,7 +206,6 @@ pub fn status(core: &NodeCore, records: Option<&PlainRecords>) -> v1::SealStatus
         node_marked: lifecycle.unmarked_round().is_none(),
         ..<_>::default()
     };
-    let records = records.filter(|it| it.cluster.version >= ClusterInfo::VERSION_WITH_CUSTODY);
     let Some(PlainRecords { seal, cluster, .. }) = records else { return status };
     (status.holders, status.cluster_marked) =
         (holder_statuses(seal), seal.is_unattended_unseal_blocked(cluster));
@@ -240,16 +233,13 @@ pub fn status(core: &NodeCore, records: Option<&PlainRecords>) -> v1::SealStatus
             names.join(", ")
         );
     }
+
     status
 }
 
 /// Returns the warnings about share holders and unsealers.
 pub fn warnings(core: &NodeCore) -> Vec<(Kind, String)> {
-    let records = core
-        .seal
-        .custody_status
-        .records()
-        .filter(|it| it.cluster.version >= ClusterInfo::VERSION_WITH_CUSTODY);
+    let records = core.seal.custody_status.records();
     let Some(PlainRecords { seal, cluster, revisions, .. }) = records.as_deref() else {
         return Vec::new();
     };

@@ -24,7 +24,6 @@ use crate::{
     commit::{caller::UnverifiedCaller, errors, internal_transactions},
     core::NodeCore,
     entropy::OsEntropy,
-    membership::versions,
     seal::{SealParts, ceremony::ShareSubmitError, waiting},
     secrets::records,
 };
@@ -86,7 +85,6 @@ pub async fn begin(
     caller: &UnverifiedCaller,
     request: v1::BeginEmergencyAccessRequest,
 ) -> Result<v1::BeginEmergencyAccessResponse, Status> {
-    versions::require_approvals(&core.replica)?;
     let refused = |refusal| errors::refused(&refusal);
     let administrator_name = PrincipalName::new("administrator_name", &request.administrator_name);
     let administrator_name = administrator_name.map_err(refused)?;

@@ -22,7 +22,6 @@ use tonic::Status;
 use crate::{
     commit::{caller::UnverifiedCaller, errors},
     core::NodeCore,
-    membership::versions,
     seal::{
         ceremony::ShareSubmitError,
         custody,
@@ -135,7 +134,6 @@ pub async fn begin(
 ) -> Result<v1::BeginHandoverResponse, Status> {
     core.lifecycle.serving_secrets().map_err(|phase| errors::sealed(phase.name()))?;
     core.replica.reads.wait(caller.deadline().0).await.map_err(|_| errors::no_quorum())?;
-    versions::require_custody(&core.replica)?;
     let records = records::read_plain_records(&core.replica.state)
         .map_err(|error| errors::internal(&error))?;
     let (name, cluster) = (&request.unsealer, records.cluster.id);
@@ -311,7 +309,6 @@ pub async fn submit(
         .map_err(|phase| errors::sealed(phase.name()))?
         .seal_config()
         .seal_epoch();
-    versions::require_custody(&core.replica)?;
     let index = Share::parse(&request.share)
         .map_err(|error| ShareSubmitError::Share(error.into()))?
         .index();

@@ -31,7 +31,7 @@ use crate::{
     },
     core::NodeCore,
     entropy::{OsEntropy, random_id},
-    membership::{form, versions},
+    membership::{form, migration},
     seal::{custody, unsealers::UnsealerRecipient},
     secrets::{RowCipher, records},
 };
@@ -64,18 +64,12 @@ pub async fn init(
         .map_err(|error| errors::invalid_argument("threshold", &error.to_string()))?;
     let (deadline, receivers) =
         (caller.deadline().0, InitReceivers::from_request(core, &request, scheme).await?);
+    migration::require_no_older_member(core).await?;
     form::form(core, request.allow_absent, deadline).await?;
     core.replica.reads.wait(deadline).await.map_err(|_| errors::no_quorum())?;
 
-    let version = versions::supported_by_all(core).await;
-    if version < ClusterInfo::VERSION_WITH_CUSTODY
-        && !(request.holders.is_empty() && request.unsealers.is_empty())
-    {
-        let message = "holders and unsealers need every member to be running, with this version of the program";
-        return Err(errors::precondition(Reason::MemberTooOld, message));
-    }
     let (encoded, output) =
-        prepare_init(core, caller, version, token, &administrator, (scheme, &receivers))?;
+        prepare_init(core, caller, token, &administrator, (scheme, &receivers))?;
     propose_init_transaction(core, encoded, deadline).await?;
     tracing::info!(
         seal_epoch = output.seal_epoch.0,
@@ -163,7 +157,6 @@ impl InitOutput {
 fn prepare_init(
     core: &NodeCore,
     caller: &UnverifiedCaller,
-    version: u32,
     token: InitTokenDigest,
     administrator: &PrincipalName,
     (scheme, receivers): (ShareScheme, &InitReceivers),
@@ -191,7 +184,7 @@ fn prepare_init(
         history: HistoryId::from_random(random_id()),
         earlier_histories: Vec::new(),
         sealed_ms: 0,
-        skipped_aws_event_names: false,
+        migration: <_>::default(),
         journal_since_ms: 0,
         renewal: None,
         exposed_cas: Vec::new(),
@@ -200,7 +193,7 @@ fn prepare_init(
             .map_err(|error| errors::internal(&error))?,
         partition: Partition::new(core.config.cluster.partition.clone())
             .map_err(|error| errors::internal(&error))?,
-        version,
+        version: ClusterInfo::VERSION_KNOWN,
         batch_public_key: initialised.keyring.batch_public_key(),
     };
     let config = SealConfig {
@@ -232,12 +225,8 @@ fn prepare_init(
     };
     let wrap = |revision| initialised.wrap_keyring(revision, Nonces::generate(&mut OsEntropy));
     let (decision, secret) = model::create_initial_state(&init_input, wrap, &mut OsEntropy);
-    let metadata = record::attempt_metadata_with_details(core, &cluster, Some(caller));
-    let encoded = if version >= ClusterInfo::VERSION_WITH_RETENTION {
-        model::encode_transaction(&decision, &metadata, random_id(), &mut cipher)
-    } else {
-        model::encode_leaf_only(&decision, &metadata, Some(&mut cipher))
-    };
+    let metadata = record::attempt_metadata_with_details(core, Some(caller));
+    let encoded = model::encode_transaction(&decision, &metadata, random_id(), &mut cipher);
     let encoded = encoded.map_err(|error| errors::internal(&error))?;
     let (root_key_shares, administrator_token) = (initialised.shares, secret);
     Ok((

@@ -27,7 +27,7 @@ use crate::{
     },
     core::NodeCore,
     entropy::{OsEntropy, random_id},
-    membership::{restore::parcel, versions},
+    membership::restore::parcel,
     secrets::records,
     text::hex,
 };
@@ -93,10 +93,9 @@ impl OfferedKey {
 ///
 /// # Errors
 ///
-/// If the node is sealed, or the cluster version is too old.
+/// If the node is sealed.
 pub fn prepare_key_restore(core: &NodeCore) -> Result<v1::PrepareKeyRestoreResponse, Status> {
     core.lifecycle.serving_secrets().map_err(|phase| errors::sealed(phase.name()))?;
-    versions::require_key_restore(&core.replica)?;
     let id = RequestId::from_random(random_id());
     let transfer = TransferKey::generate(&mut OsEntropy);
     let public_key = transfer.public_key().to_vec();
@@ -120,7 +119,6 @@ pub async fn begin_key_restore(
     request: &v1::BeginKeyRestoreRequest,
 ) -> Result<v1::BeginKeyRestoreResponse, Status> {
     core.replica.reads.wait(caller.deadline().0).await.map_err(|_| errors::no_quorum())?;
-    versions::require_key_restore(&core.replica)?;
     let mut pending = PendingKeyRestore::default();
     if request.set_id.is_empty() {
         decrypt_parcel(core, request)?.into_iter().for_each(|key| pending.add(key, request));

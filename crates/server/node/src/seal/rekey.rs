@@ -28,7 +28,6 @@ use crate::{
     commit::{caller::UnverifiedCaller, errors},
     core::NodeCore,
     entropy::OsEntropy,
-    membership::versions,
     replica::ReplicaParts,
     seal::{ceremony::ShareSubmitError, custody},
     secrets::{lifecycle::SealLifecycle, records},
@@ -258,7 +257,6 @@ pub async fn begin_rekey(
     let new_share_scheme = parse_share_scheme(request.shares, request.threshold)?;
     let token = model::rekey_token_digest(&request.rekey_token);
     let token = token.map_err(|refusal| errors::refused(&refusal))?;
-    versions::require_rekey(&core.replica)?;
     core.replica.reads.wait(caller.deadline().0).await.map_err(|_| errors::no_quorum())?;
     let requested = (request.holders.clone(), request.unsealers.clone());
     let (response, audit_facts, new) =

@@ -4,7 +4,7 @@
 //! Before it serves, it does four things. It catches up with what a quorum has acknowledged. It
 //! decrypts the keyring as of then. It compares its state hash with a majority. It commits the
 //! audit record of its unsealing. The first such record also sets the mark after which `init` can't
-//! be retried.
+//! be retried. A cluster that an earlier release wrote must also be migrated ([`migration`]).
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -14,7 +14,7 @@ use std::{
 use strongroom_audit::{AuditFact, FactName};
 use strongroom_barrier as barrier;
 use strongroom_base::{PlantedBug, Revision, UnixMillis, planted};
-use strongroom_model::{self as model, ClusterInfo, SealConfig};
+use strongroom_model::{self as model, SealConfig};
 use strongroom_state::TransactionVerdict;
 
 use crate::{
@@ -23,6 +23,7 @@ use crate::{
         record,
     },
     core::NodeCore,
+    membership::migration,
     seal::{marks, verify},
     secrets::{
         Secrets,
@@ -97,7 +98,7 @@ pub(crate) async fn complete_unseal(core: Arc<NodeCore>) {
 }
 
 /// Catches up with the Raft log, waits until a majority agrees with this node's state, commits the
-/// audit record of the unsealing, and starts serving.
+/// audit record of the unsealing, waits for the migration, and starts serving.
 async fn complete_unseal_with_retry(core: &NodeCore, generation: u64) {
     loop {
         // An earlier seal may have closed the ledger after this function began.
@@ -109,17 +110,14 @@ async fn complete_unseal_with_retry(core: &NodeCore, generation: u64) {
         }
         core.lifecycle.cluster_seals.on_caught_up();
         verify::wait_for_majority_agreement(core).await;
-        // If only the state had to be compared again, the audit record exists already.
-        if core.seal.unseal_recorded.load(Ordering::Acquire) == generation {
+        // Nothing is recorded in an outdated cluster, so there the migration comes first.
+        let is_outdated = core.lifecycle.secrets().is_some_and(|it| it.cluster.is_outdated());
+        if is_outdated {
+            migration::prepare_to_serve(core).await;
+        } else if record_unseal_once(core, generation).await
+            && migration::prepare_to_serve(core).await
+        {
             break;
-        }
-        match commit_unseal_record(core).await {
-            Ok(true) => {
-                core.seal.unseal_recorded.store(generation, Ordering::Release);
-                break;
-            }
-            Ok(false) => {}
-            Err(error) => tracing::error!(%error, "can't record the unsealing in the audit log"),
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     }
@@ -127,6 +125,22 @@ async fn complete_unseal_with_retry(core: &NodeCore, generation: u64) {
     if core.lifecycle.finish_verifying(generation, || verification.is_compared()) {
         tracing::info!("this node is unsealed and serves");
     }
+}
+
+/// Makes sure that the unsealing `generation` has its audit record. Returns whether it has.
+async fn record_unseal_once(core: &NodeCore, generation: u64) -> bool {
+    // If only the state had to be compared again, the audit record exists already.
+    if core.seal.unseal_recorded.load(Ordering::Acquire) == generation {
+        return true;
+    }
+    let is_recorded = commit_unseal_record(core).await.unwrap_or_else(|error| {
+        tracing::error!(%error, "can't record the unsealing in the audit log");
+        false
+    });
+    if is_recorded {
+        core.seal.unseal_recorded.store(generation, Ordering::Release);
+    }
+    is_recorded
 }
 
 /// Commits the audit record of the unsealing. Returns false if that must be tried again.
@@ -184,8 +198,7 @@ fn encode_unseal_record(
         UnsealMethod::Init(name) | UnsealMethod::Unsealer(name) => Some(("unsealer", name)),
         UnsealMethod::Member => None,
     };
-    let Some(note) = note.filter(|_| records.cluster.version >= ClusterInfo::VERSION_WITH_REQUESTS)
-    else {
+    let Some(note) = note else {
         return model::encode_leaf_only(decision, &metadata, None).ok();
     };
     metadata.details = Some(model::CallDetails { notes: vec![note], ..Default::default() });
@@ -207,9 +220,7 @@ fn seal_config_after_unseal(
         (next.custody.released_history_id, next.custody.window) = (Vec::new(), None);
     }
     let lifts = match method {
-        UnsealMethod::Shares(indexes)
-            if records.cluster.version >= ClusterInfo::VERSION_WITH_CUSTODY =>
-        {
+        UnsealMethod::Shares(indexes) => {
             next.record_shares_verified(indexes, now);
             true
         }

@@ -9,7 +9,6 @@ use tonic::Status;
 use crate::{
     commit::{caller::UnverifiedCaller, errors},
     core::NodeCore,
-    membership::versions,
 };
 
 /// The API's name for the ceremony in which share holders approve a new root key.
@@ -55,7 +54,6 @@ pub async fn cancel(
     caller: &UnverifiedCaller,
     kind: &str,
 ) -> Result<bool, Status> {
-    versions::require_cancelling(&core.replica)?;
     let cancelled = match kind {
         REKEY_CEREMONY_KIND => Vec::from_iter(core.seal.rekeying.cancel()),
         EMERGENCY_ACCESS_CEREMONY_KIND => Vec::from_iter(core.seal.emergency.cancel()),

@@ -134,7 +134,6 @@ pub async fn hand_over_root_key(
     };
     let (generation, retry_later) =
         (serving()?.generation, || Status::unavailable("it could not be recorded"));
-    crate::membership::versions::require_custody(&core.replica)?;
     let confirmed = core
         .replica
         .reads

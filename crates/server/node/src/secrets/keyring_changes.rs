@@ -4,9 +4,7 @@
 
 use strongroom_barrier::{DropEpochError, Keyring, Nonces, Rekey, Renewal, UnsealError};
 use strongroom_base::{BarrierEpoch, Revision, SealEpoch, limits};
-use strongroom_model::{
-    ClusterInfo, DecisionContext, KeyringRenewal, QuotaKind, Refusal, RotatedKeyring,
-};
+use strongroom_model::{DecisionContext, KeyringRenewal, QuotaKind, Refusal, RotatedKeyring};
 use strongroom_store_proto::store::EpochKind;
 
 use super::{Secrets, records::LastRekey};
@@ -26,24 +24,32 @@ impl Secrets {
         revision: Revision,
     ) -> Result<RotatedKeyring, Refusal> {
         if last_rekey == Some(LastRekey::KeptKeys)
-            && let Some((renewed, renewal)) =
-                self.renew_after_rekey(ctx, self.seal_config().seal_epoch())
+            && let Ok(renewed) = self.renewed_keyring(ctx, revision)
         {
-            let wrapped = self.wrap_keyring(&renewed, revision);
-            return Ok(describe(&renewed, wrapped, Some(renewal)));
+            return Ok(renewed);
         }
         let keyring = self.unsealed.keyring();
-        let rotated = if ctx.cluster.version < ClusterInfo::VERSION_WITH_RENEWAL {
-            keyring.rotate(&mut OsEntropy)
-        } else {
-            keyring.renew(renewal_at(ctx, limits::KEYRING_EPOCHS_BY_ROTATION_MAX), &mut OsEntropy)
-        };
+        let rotated =
+            keyring.renew(renewal_at(ctx, limits::KEYRING_EPOCHS_BY_ROTATION_MAX), &mut OsEntropy);
         let rotated = rotated.map_err(|_| Refusal::LimitExceeded(QuotaKind::BarrierEpochs))?;
         Ok(describe(&rotated, self.wrap_keyring(&rotated, revision), None))
     }
 
+    /// Returns a keyring record with the new keys that the latest rekey did not bring, to be stored
+    /// at `revision`. Fails if the keyring is full.
+    pub(crate) fn renewed_keyring(
+        &self,
+        ctx: &DecisionContext<'_>,
+        revision: Revision,
+    ) -> Result<RotatedKeyring, Refusal> {
+        let (renewed, renewal) = self
+            .renew_after_rekey(ctx, self.seal_config().seal_epoch())
+            .ok_or(Refusal::LimitExceeded(QuotaKind::BarrierEpochs))?;
+        Ok(describe(&renewed, self.wrap_keyring(&renewed, revision), Some(renewal)))
+    }
+
     /// Returns the keyring record under the root key of `rekey`, to be stored at `revision`. It has
-    /// new keys if the cluster version and the keyring's size allow that: nothing blocks a rekey.
+    /// new keys if the keyring's size allows that: nothing blocks a rekey.
     ///
     /// # Errors
     ///
@@ -63,16 +69,11 @@ impl Secrets {
     /// Whether a rotation would leave a key in use, or be refused, because the keyring is full.
     #[must_use]
     pub fn is_keyring_full(&self) -> bool {
-        let keys_max = if self.cluster.version < ClusterInfo::VERSION_WITH_RENEWAL {
-            limits::LEGACY_KEYRING_EPOCHS_MAX
-        } else {
-            limits::KEYRING_EPOCHS_BY_ROTATION_MAX
-        };
-        !self.unsealed.keyring().has_room(keys_max)
+        !self.unsealed.keyring().has_room(limits::KEYRING_EPOCHS_BY_ROTATION_MAX)
     }
 
     /// Returns a keyring with a new key of every kind, which only the root key of `seal_epoch` may
-    /// wrap. Returns `None` if older members could not read it, or if it would be too large.
+    /// wrap. Returns `None` if it would be too large.
     fn renew_after_rekey(
         &self,
         ctx: &DecisionContext<'_>,
@@ -80,9 +81,7 @@ impl Secrets {
     ) -> Option<(Keyring, KeyringRenewal)> {
         let keyring = self.unsealed.keyring();
         let renewal = renewal_at(ctx, limits::KEYRING_EPOCHS_MAX);
-        if ctx.cluster.version < ClusterInfo::VERSION_WITH_RENEWAL
-            || !keyring.has_room(renewal.keys_max)
-        {
+        if !keyring.has_room(renewal.keys_max) {
             return None;
         }
         let renewed = keyring.renew(renewal, &mut OsEntropy).ok()?;

@@ -53,8 +53,8 @@ pub struct PlainRecords {
 /// What the latest rekey means for the keys in the keyring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LastRekey {
-    /// The keys in use may be known to holders of the earlier shares. The next rotation from cluster
-    /// version 24 on replaces them.
+    /// The keys in use may be known to holders of the earlier shares. The next rotation replaces
+    /// them, if the keyring has room.
     KeptKeys,
     /// The rekey, or a rotation after it, replaced the keys.
     Renewed(KeyringRenewal),

@@ -10,7 +10,9 @@ use strongroom_commands::commands::backup::local::{
 use strongroom_jobs::backup::trial::{
     KeyPresenceInState, NewBackup, NewSecretsRequest, RestoredInventory, TrialRestore,
 };
-use strongroom_wire::v1::{ListChangesResponse, ReplayProgress, ReplayStep};
+use strongroom_wire::v1::{
+    ListChangesResponse, ListHeldChangesResponse, ReplayProgress, ReplayStep,
+};
 
 /// Restores a backup inside this process with the node's code, for commands such as
 /// `strongroom backup drill`.
@@ -34,6 +36,10 @@ impl LocalRestore for InProcessRestore {
             key_versions: key_version_count,
             kmip_objects: kmip_object_count,
         })
+    }
+
+    fn held_changes(&self, shares: &[&str]) -> anyhow::Result<ListHeldChangesResponse> {
+        self.0.held_changes(&self.0.without_later_shares(shares)?)
     }
 
     fn later_changes(&mut self, shares: &[&str]) -> anyhow::Result<Option<ListChangesResponse>> {

@@ -1,47 +1,41 @@
-//! Clusters that run the current program on the data of an earlier release.
+//! Clusters on the data of an earlier release.
 
 use std::time::Duration;
 
 use anyhow::ensure;
 use futures::future::try_join_all;
-use strongroom_wire::v1::SealStatusRequest;
+use strongroom_wire::v1::{ListHeldChangesRequest, SealStatusRequest};
 
 use super::{Cluster, ClusterBuilder, ceremony::TestTenant};
 use crate::{
+    binary::server_binary,
     caller::ExplainFailure as _,
     fixture::{Fixture, unpack},
     wait,
 };
 
-/// Every fixture has three nodes. The cluster version is raised only when all of them are running.
-const LAST_NODE: u64 = 3;
+/// The ids of the nodes of every fixture.
+const NODES: [u64; 3] = [1, 2, 3];
 const UPGRADE_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl ClusterBuilder {
     /// Like [`ClusterBuilder::serving`], but the cluster has the data of an earlier release, and
-    /// has just raised its cluster version. Nodes 1 and 2 were unsealed before the version was
-    /// raised, and not since.
+    /// has just migrated it.
     pub async fn upgraded_from(self, release: &str) -> anyhow::Result<Cluster> {
-        let cluster = self.upgrading_from(release).await?;
-        cluster.finish_upgrade().await?;
+        let cluster = self.serving_fixture(release, &NODES).await?;
+        cluster.wait_newest_version().await?;
         Ok(cluster)
     }
 
-    /// Starts nodes 1 and 2 on the data of an earlier release. Node 3 stays down, so the cluster
-    /// keeps that release's version and formats until [`Cluster::finish_upgrade`].
-    pub async fn upgrading_from(self, release: &str) -> anyhow::Result<Cluster> {
-        let folder = Fixture::folder(release)?;
-        let fixture = Fixture::read(&folder)?;
-        let cluster = self.nodes(LAST_NODE).cluster(fixture.cluster).prepare().await?;
-        cluster.remember_init_secrets(fixture.init_secrets());
-        for node in cluster.nodes() {
-            unpack(&Fixture::archive(&folder, node.id), node.data_dir())?;
-        }
-        try_join_all((1..LAST_NODE).map(|id| cluster.node(id).start())).await?;
+    /// Starts and unseals some of the nodes on the data of an earlier release. The program of
+    /// release 0.12.0 keeps the data's cluster version while a node is down.
+    pub async fn serving_fixture(self, release: &str, nodes: &[u64]) -> anyhow::Result<Cluster> {
+        let (cluster, fixture) = self.prepare_fixture(release).await?;
+        try_join_all(nodes.iter().map(|id| cluster.node(*id).start())).await?;
         cluster.unseal_all().await?;
         cluster.leader().await?;
 
-        let administrator = cluster.administrator(cluster.node(1));
+        let administrator = cluster.administrator(cluster.node(nodes[0]));
         let tenant = TestTenant {
             administrator: fixture.tokens.administrator,
             user: fixture.tokens.user,
@@ -51,13 +45,30 @@ impl ClusterBuilder {
         *cluster.tenant.lock() = Some(tenant);
         Ok(cluster)
     }
+
+    /// Gives the nodes the data directories of an earlier release, and starts none of them.
+    pub async fn prepare_fixture(self, release: &str) -> anyhow::Result<(Cluster, Fixture)> {
+        let folder = Fixture::folder(release)?;
+        let fixture = Fixture::read(&folder)?;
+        let cluster = self.nodes(NODES.len() as u64).cluster(fixture.cluster).prepare().await?;
+        cluster.remember_init_secrets(fixture.init_secrets());
+        for node in cluster.nodes() {
+            unpack(&Fixture::archive(&folder, node.id), node.data_dir())?;
+        }
+        Ok((cluster, fixture))
+    }
 }
 
 impl Cluster {
-    /// Starts the last node after [`ClusterBuilder::upgrading_from`], and waits for the new
-    /// version.
-    pub async fn finish_upgrade(&self) -> anyhow::Result<()> {
-        self.restart_and_unseal(self.node(LAST_NODE)).await?;
+    /// Stops the running nodes, starts all nodes with the current program, unseals them, and waits
+    /// for the newest cluster version.
+    pub async fn upgrade_all_at_once(&self) -> anyhow::Result<()> {
+        try_join_all(self.running().iter().map(|node| node.stop(UPGRADE_TIMEOUT))).await?;
+        for node in self.nodes() {
+            node.use_program(server_binary()?);
+            node.start().await?;
+        }
+        self.unseal_all().await?;
         self.wait_newest_version().await
     }
 
@@ -77,5 +88,13 @@ impl Cluster {
             Ok(())
         })
         .await
+    }
+
+    /// Returns the subjects of all that the migration holds back, such as `policy orders`.
+    pub async fn held_subjects(&self) -> anyhow::Result<Vec<String>> {
+        let mut cluster = self.administrator(&self.running()[0]).cluster();
+        let held =
+            cluster.list_held_changes(ListHeldChangesRequest {}).await.explain("the list")?;
+        Ok(held.into_inner().changes.into_iter().map(|change| change.subject).collect())
     }
 }

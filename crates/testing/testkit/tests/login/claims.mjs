@@ -124,18 +124,13 @@ await runTests({
   "Entra ID: a Deny on groups applies if hasgroups replaces them": () =>
     assertDenyAppliesWith({ hasgroups: true }),
 
-  "slashes and nested claims match only with extended names": async () => {
+  "a Deny can name slashes and nested claims": async () => {
     const forms = [byNameWithSlash, byArnWithSlash, byNestedClaim];
     setHabits({ claims: KEYCLOAK_CLAIMS });
-    await putProvider("--extended-names off");
-    await trust(...forms.map((form) => form("Allow")));
-    assertContains(await refusal(), NO_ROLE);
-
-    // A change of other settings must not turn them on.
     await putProvider();
-    await trust(allowMia, ...forms.map((form) => form("Deny")));
+    await trust(allowMia);
     await loginAsMia();
-    await putProvider("--extended-names on");
+    await trust(allowMia, ...forms.map((form) => form("Deny")));
     assertContains(await refusal(), NO_ROLE);
   },
 });

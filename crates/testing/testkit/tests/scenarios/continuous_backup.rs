@@ -8,7 +8,7 @@ mod gaps;
 mod health;
 mod holding;
 pub(crate) mod long_stores;
-mod long_upgrade_0_10;
+mod long_upgrade;
 mod probing;
 mod rekeying;
 mod restore_points;

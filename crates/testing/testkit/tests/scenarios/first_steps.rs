@@ -287,12 +287,12 @@ mod extended {
     }
 }
 
-mod long_upgrade_0_8 {
+mod long_upgrade {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn a_directory_of_0_8_keeps_its_key_and_gets_the_new_profile() {
-        let Some(program) = crate::upgrades::earlier(crate::upgrades::RELEASE_0_8) else { return };
+    async fn a_directory_of_the_previous_release_keeps_its_key() {
+        let Some(program) = crate::upgrades::earlier_program() else { return };
         let folder = tempfile::tempdir().unwrap();
         let mut earlier = Terminal::open_with(program.as_ref(), folder.path(), "").await.unwrap();
         earlier.server.kill().await.unwrap();

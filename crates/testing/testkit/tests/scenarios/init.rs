@@ -133,6 +133,8 @@ mod extended {
         cluster.init_without_absent(cluster.node(4)).await.unwrap();
         cluster.unseal_all().await.unwrap();
         cluster.administrator(cluster.node(2)).create_key("three of five").await.unwrap();
+        // Absent members don't hold a new cluster at an old version.
+        cluster.wait_newest_version().await.unwrap();
         // The absent members join, whichever node leads by then.
         let leader = cluster.leader().await.unwrap();
         cluster.node(3).start().await.unwrap();

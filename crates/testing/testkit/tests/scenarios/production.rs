@@ -175,18 +175,14 @@ mod extended {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn risks_can_be_accepted_once_an_upgrade_is_complete() {
-        let cluster = Cluster::builder("checklist-upgrade").upgrading_from("0.8.0").await.unwrap();
+    async fn risks_can_be_accepted_in_an_upgraded_cluster() {
+        let cluster = Cluster::builder("checklist-upgrade").upgraded_from("0.8.0").await.unwrap();
         let token = cluster.init_secrets().administrator_token;
         let root = CliRunner::new(&cluster, &token);
-        root.expect_output("doctor accept machines --reason test", 1, "MEMBER_TOO_OLD");
-        root.expect_output("doctor --production", 2, "not checked: ");
-        cluster.finish_upgrade().await.unwrap();
         root.expect_output("doctor accept machines --reason test", 0, "accepted risk machines");
         // These nodes have another CA than that in the data, as after a restore.
         root.expect_output("doctor", 2, "node 1 does not trust the cluster's CA");
         root.expect_output("cluster ca adopt pki", 0, "");
-        // The old version could not store the CA of this command's certificate.
         comes_to_say(&root, "cluster ca status", "All were last seen under").await;
         cluster.finish().await.unwrap();
     }

@@ -1,11 +1,13 @@
 //! The current program opens everything that earlier releases stored, and gives the same answers as
 //! they did.
 
+mod interrupted;
 mod resting;
 mod site;
 
 use std::path::{Path, PathBuf};
 
+use interrupted::migrate_with_faults;
 use site::OpenedFixture;
 use strongroom_testkit::{
     SkewedClock,
@@ -145,7 +147,11 @@ mod extended {
     async fn what_release_0_8_stored_opens_whole_and_goes_on() {
         open_and_go_on(&Fixture::folder(RELEASE_0_8).unwrap()).await;
     }
-    mod formats;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_first_release_is_migrated_with_a_dead_member_and_killed_leaders() {
+        migrate_with_faults(&Fixture::folder(FIRST).unwrap()).await;
+    }
 
     /// That the space then returns is tested with a small disk, in `audit_log::retention`.
     #[tokio::test(flavor = "multi_thread")]
@@ -163,7 +169,7 @@ mod extended {
         let site = OpenedFixture::open_with(builder, &folder, Some((&clock, 400))).await;
         let refused = site.caller(0, As::User).data_key("alias/any", &[]).await.unwrap_err();
         assert!(format!("{refused:?}").contains("reserve"), "{refused:?}");
-        site.archives(place.path()).await.expect_output("audit retention set --max-age 1h", 0, "");
+        site.archives(place.path()).expect_output("audit retention set --max-age 1h", 0, "");
         site.wait_pruned(256).await;
         site.cluster.require_equal_hashes().await.unwrap();
         site.cluster.finish().await.unwrap();
@@ -230,6 +236,11 @@ mod long_releases {
         what_the_other_releases_stored_opens_whole_and_goes_on,
         |folder| !is_in_a_suite(folder),
         open_and_go_on
+    );
+    for_fixtures!(
+        every_release_is_migrated_with_a_dead_member_and_killed_leaders,
+        |_| true,
+        migrate_with_faults
     );
 }
 

@@ -8,9 +8,7 @@ mod deleted_names;
 mod effective_access;
 mod explanations;
 mod keys;
-mod lenient;
-mod long_upgrade_0_10;
-mod long_upgrade_0_9;
+mod long_upgrade;
 mod opposites;
 mod optional_look_ups;
 mod policy_versions;
@@ -22,7 +20,6 @@ mod sign_ins;
 mod teams;
 mod undo;
 mod unmatched;
-mod upgraded;
 
 use std::{fs, sync::LazyLock};
 
@@ -169,11 +166,6 @@ impl Site {
         Self::on(in_process(name).fixed_ports().kmip().serving().await.unwrap())
     }
 
-    /// A cluster that was just upgraded from a release.
-    async fn upgraded(name: &str, release: &str) -> Self {
-        Self::on(Cluster::builder(name).upgraded_from(release).await.unwrap())
-    }
-
     fn on(cluster: Cluster) -> Self {
         let (ca, node) = (fs::read(cluster.pki().ca_path()).unwrap(), cluster.node(1));
         let aws = AwsClient::new(&ca, node.client_address().unwrap(), Default::default()).unwrap();
@@ -203,15 +195,6 @@ impl Site {
             output.status.success(),
             String::from_utf8([output.stdout, output.stderr].concat()).unwrap(),
         )
-    }
-
-    /// Restarts its one node with the current program.
-    async fn upgrade(&self) {
-        let node = self.cluster.node(1);
-        node.stop(std::time::Duration::from_secs(60)).await.unwrap();
-        node.use_program(strongroom_testkit::server_binary().unwrap());
-        self.cluster.restart_and_unseal(node).await.unwrap();
-        self.cluster.wait_newest_version().await.unwrap();
     }
 
     /// Turns on the second-person rule. The file `second` has the other administrator's token.
@@ -340,7 +323,7 @@ impl Site {
 mod extended {
     mod completion;
     mod manual;
-    mod versions;
+    mod upgraded;
 
     use super::*;
 }

@@ -20,7 +20,7 @@ use super::{
     restore_point, schedule,
 };
 use crate::{
-    commands::{EXIT_SUCCESS, changes},
+    commands::{EXIT_SUCCESS, changes, migration},
     connect::{with_session, without_session},
     environment::Environment,
     global_args::GlobalArgs,
@@ -104,6 +104,7 @@ async fn run_restore_drill(
         bail!(shortfall);
     }
     let decrypted = feeder.replayer.restore.decrypt_all(&shares)?;
+    let held = feeder.replayer.restore.held_changes(&shares)?;
     let seconds = began.elapsed().as_secs_f64();
     let later = replayed.later.changes.as_ref().map(|changes| &changes.history);
     later.into_iter().for_each(changes::print_change_history_warnings);
@@ -122,6 +123,7 @@ async fn run_restore_drill(
         shown["compared"] = args.compare.into();
         shown["later_changes"] = serde_json::to_value(later)?;
         shown["complete"] = is_complete.into();
+        shown["held_back"] = migration::to_json(&held);
         return output.json(&shown).map(|()| code);
     }
     let DecryptedCounts { keys, key_versions, kmip_objects } = decrypted;
@@ -141,6 +143,12 @@ async fn run_restore_drill(
         output.print_text("The place has all that the cluster's schedule promises.")?;
     } else {
         eprintln!("{TRUNCATION_WARNING} --compare does that.");
+    }
+    if !held.changes.is_empty() {
+        output.print_text(
+            "\nThis version would hold back the following, because an upgrade changes it:",
+        )?;
+        migration::print_held_changes(output, &held)?;
     }
     for comparison in [&replayed.later].into_iter().chain(&replayed.other_ends) {
         let Some(lost) = &comparison.changes else { continue };
@@ -196,7 +204,7 @@ impl<'a> LiveCluster<'a> {
         };
         let request = GetBackupScheduleRequest { drill: Some(drill), ..<_>::default() };
         let problem = schedule::fetch_backup_schedule(self.client, request).await?.drill_problem;
-        let mut problem = problem.context("the node's program can't compare: upgrade it")?;
+        let mut problem = problem.context("the node sent no comparison")?;
         if problem.is_empty() && point.index < self.stored_index {
             problem =
                 format!("the cluster had stored everything up to log index {}", self.stored_index);

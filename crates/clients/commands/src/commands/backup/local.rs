@@ -6,8 +6,8 @@ use std::fs::File;
 use serde::Serialize;
 use strongroom_base::{CertificateId, KeyId, KeyVersion};
 use strongroom_client::proto::{
-    BeginKeyRestoreRequest, ListChangesResponse, PrepareKeyRestoreResponse, ReplayProgress,
-    ReplayStep,
+    BeginKeyRestoreRequest, ListChangesResponse, ListHeldChangesResponse,
+    PrepareKeyRestoreResponse, ReplayProgress, ReplayStep,
 };
 use strongroom_share_encryption::ShareRecipient;
 use zeroize::Zeroizing;
@@ -107,6 +107,13 @@ pub trait LocalRestore {
     ///
     /// Fails at the first item that can't be decrypted.
     fn decrypt_all(&self, shares: &[&str]) -> anyhow::Result<DecryptedCounts>;
+
+    /// Lists what the migration would hold back in a cluster with the restored state.
+    ///
+    /// # Errors
+    ///
+    /// Fails at the first item that can't be decrypted.
+    fn held_changes(&self, shares: &[&str]) -> anyhow::Result<ListHeldChangesResponse>;
 
     /// Returns the journal's changes that the last compared state has and the restored one lacks, or
     /// `None` if nothing was compared.

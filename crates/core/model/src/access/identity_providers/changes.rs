@@ -69,21 +69,21 @@ fn empty_identity_provider(ctx: &DecisionContext<'_>, issuer: &str) -> IdentityP
         created: ctx.node_time,
         tags: BTreeMap::new(),
         thumbprints: Vec::new(),
-        extended_names: ctx.cluster.version >= crate::ClusterInfo::VERSION_WITH_EXTENDED_NAMES,
+        stored_extended_names: true,
         required_claims: BTreeSet::new(),
         unconfirmed: false,
     }
 }
 
 /// Creates an identity provider, or replaces its settings. `keys` and the certificates in `ca` must
-/// have been validated already. The last two settings stay as they are if they are `None`.
+/// have been validated already. The required claims stay as they are if they are `None`.
 pub fn put_identity_provider(
     ctx: &DecisionContext<'_>,
     caller: &AuthenticatedCaller,
     (name, issuer): (&str, &str),
     audiences: &BTreeSet<String>,
     (keys, ca): (&str, &str),
-    (extended_names, required_claims): (Option<bool>, Option<&BTreeSet<String>>),
+    required_claims: Option<&BTreeSet<String>>,
 ) -> Result<DecisionOutcome<()>, ReadError> {
     const OPERATION: Operation = Operation::PutIdentityProvider;
     let event = EventDraft::by_caller(caller, OPERATION).parameter(PROVIDER_PARAMETER, name);
@@ -96,7 +96,6 @@ pub fn put_identity_provider(
         audiences: audiences.clone(),
         keys: keys.to_owned(),
         ca: ca.to_owned(),
-        extended_names: extended_names.unwrap_or(before.extended_names),
         required_claims: required_claims.unwrap_or(&before.required_claims).clone(),
         unconfirmed: false,
         ..before
@@ -106,7 +105,6 @@ pub fn put_identity_provider(
         .with("audiences", Vec::from_iter(audiences.iter().map(String::as_str)).join(", "))
         .with("keys", keys)
         .with("ca", ca)
-        .with_each("extended_names", extended_names)
         .with_each(
             "required_claims",
             required_claims.map(|all| Vec::from_iter(all.clone()).join(", ")),

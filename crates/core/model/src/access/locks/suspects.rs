@@ -16,7 +16,7 @@ use crate::{
         entities::IamEntity,
         iam::{permit_iam, permit_undelegated, require_no_iam_denial},
         identity_providers::{find_identity_provider, provider_subject_id},
-        rights::{AccessRequest, AccessTarget, CheckedResource, require_no_denial},
+        rights::{AccessRequest, CheckedResource},
         sessions::person_of_session,
     },
     decision::{DecisionReader, or_return},
@@ -200,17 +200,6 @@ impl LockOutSuspect {
         let entity = IamEntity::Unguarded(&resource);
         let proof = or_return!(permit_iam(reader, caller, access_request, entity)?);
         or_return!(require_no_iam_denial(reader, caller, operation, older_actions, entity)?);
-        if !crate::access::iam::has_iam_permissions(reader)? {
-            for action in older_actions.iter().flat_map(|action| action.counterparts()) {
-                let access_request = AccessRequest::new(operation, *action);
-                or_return!(require_no_denial(
-                    reader,
-                    caller,
-                    access_request,
-                    AccessTarget::Account
-                )?);
-            }
-        }
         match &person.user {
             None => {
                 or_return!(permit_undelegated(reader, caller, operation)?);

@@ -15,7 +15,6 @@ use crate::{
         policies::versions::version_rows,
         rights::AccessRequest,
         tags::TagChange,
-        teams::{is_team_policy, require_team_settings},
     },
     decision::{DecisionOutcome, DecisionReader, ReadOutcome, or_refuse},
     decision_context::DecisionContext,
@@ -74,7 +73,7 @@ fn decide_policy_creation(
     let (entity, proof) = or_refuse!(reader, event, entity);
     let event = event.parameter("is_new", "true");
     or_refuse!(reader, event, check_new_policy(&mut reader, name, &entity.path, &new.description)?);
-    let advice = or_refuse!(reader, event, new.document.check_for_cluster(&mut reader, None)?);
+    let advice = or_refuse!(reader, event, new.document.check_for_cluster(reader.ctx, None));
     let mut request = ChangeRequest::new(operation)
         .with("policy", name.as_str())
         .with("document", &new.document.text);
@@ -131,8 +130,6 @@ fn check_new_policy(
         Refusal::invalid("description", FieldProblem::TooLong { max, unit: "characters" })
     } else if name.find(reader)?.is_some() {
         Refusal::PolicyExists
-    } else if is_team_policy(path, name.as_str()) {
-        return require_team_settings(reader);
     } else {
         return Ok(Ok(()));
     };
@@ -168,7 +165,7 @@ pub fn put_policy(
     let mut edit =
         or_refuse!(reader, event, PolicyEdit::begin(&mut reader, caller, access_request, name)?);
     let event = event.parameter("is_new", "false");
-    let advice = parsed_policy.check_for_cluster(&mut reader, Some(&edit.policy.document))?;
+    let advice = parsed_policy.check_for_cluster(reader.ctx, Some(&edit.policy.document));
     let advice = or_refuse!(reader, event, advice);
     if parsed_policy.text != edit.policy.text {
         if replaced_version.is_some_and(|version| version != edit.details.default_version) {

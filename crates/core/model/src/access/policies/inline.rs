@@ -88,7 +88,7 @@ pub fn set_inline_policy(
         Some(parsed_policy) => {
             rules.inline.insert(name.clone());
             parsed_policy
-                .check_for_cluster(&mut reader, before.as_ref().map(|before| &before.document))?
+                .check_for_cluster(reader.ctx, before.as_ref().map(|before| &before.document))
         }
         None if rules.inline.remove(name) => Ok(Vec::new()),
         None => Err(Refusal::InlinePolicyNotFound),

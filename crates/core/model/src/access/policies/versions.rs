@@ -21,7 +21,6 @@ use crate::{
     events::EventDraft,
     rows::{
         ManagedPolicy, PolicyDetails, PolicyVersion,
-        cluster::ClusterInfo,
         read::{FoundRow, ReadError},
         tables::{RowId, RowTable},
     },
@@ -183,12 +182,9 @@ impl PolicyEdit {
                 },
             );
         }
-        // Members of older cluster versions know only the default version.
-        if ctx.cluster.version >= ClusterInfo::VERSION_WITH_IAM {
-            writer.put(row, self.details);
-            for (row, version) in versions {
-                writer.put(row, version);
-            }
+        writer.put(row, self.details);
+        for (row, version) in versions {
+            writer.put(row, version);
         }
         Ok(writer.allow(event, result))
     }
@@ -219,7 +215,7 @@ pub fn create_policy_version(
     let mut reader = DecisionReader::for_caller(ctx, caller);
     let mut edit =
         or_refuse!(reader, event, PolicyEdit::begin(&mut reader, caller, access_request, name)?);
-    let advice = parsed_policy.check_for_cluster(&mut reader, Some(&edit.policy.document))?;
+    let advice = parsed_policy.check_for_cluster(reader.ctx, Some(&edit.policy.document));
     let advice = or_refuse!(reader, event, advice);
     if edit.version_to_evict().is_some() {
         return Ok(reader.refuse(event, Refusal::LimitExceeded(QuotaKind::PolicyVersions)));
@@ -258,7 +254,7 @@ pub fn set_default_policy_version(
     or_refuse!(
         reader,
         event,
-        parsed_policy.check_for_cluster(&mut reader, Some(&edit.policy.document))?
+        parsed_policy.check_for_cluster(reader.ctx, Some(&edit.policy.document))
     );
     let request = ChangeRequest::new(access_request.operation)
         .with("policy", name.as_str())

@@ -11,7 +11,7 @@ use super::{
     documents::{CallerPolicies, PolicyEvaluation},
 };
 use crate::{
-    access::{AuthenticatedCaller, strict::enforce_if_strict},
+    access::AuthenticatedCaller,
     decision::DecisionReader,
     errors::Refusal,
     rows::{Key, read::ReadError},
@@ -22,21 +22,8 @@ use crate::{
 pub(super) enum PolicyRequirement {
     /// Policies must allow the action.
     Allow,
-    /// With strict permissions, policies must allow the action. Otherwise they only must not deny
-    /// it.
-    AllowIfStrict,
     /// Policies must not explicitly deny the action.
     NoDenial,
-}
-
-/// Whether a request passed its access check outright, or only because strict permissions are off.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum PermissionLevel {
-    /// The request is allowed as it would be in AWS.
-    Fully,
-    /// Nothing allows an additional action that the request needs, but this is tolerated because
-    /// strict permissions are off.
-    Leniently,
 }
 
 /// A readable account of how policies decided one action, for simulations.
@@ -58,7 +45,7 @@ pub(super) fn check_actions(
     access_request: AccessRequest<'_>,
     target: AccessTarget<'_>,
     requirement: PolicyRequirement,
-) -> Result<Result<PermissionLevel, Refusal>, ReadError> {
+) -> Result<Result<(), Refusal>, ReadError> {
     let actions = access_request
         .action
         .as_ref()
@@ -70,13 +57,8 @@ pub(super) fn check_actions(
         }));
     };
     let caller_policies = CallerPolicies::read(reader, caller)?;
-    let mut checker = ActionChecker {
-        reader,
-        caller,
-        caller_policies,
-        main_action: *first,
-        verdict: Ok(PermissionLevel::Fully),
-    };
+    let mut checker =
+        ActionChecker { reader, caller, caller_policies, main_action: *first, verdict: Ok(()) };
     for action in actions {
         checker.check_action(access_request, (*action, target), requirement)?;
     }
@@ -95,16 +77,8 @@ struct ActionChecker<'a, 'r> {
     caller_policies: CallerPolicies,
     /// The request's main action.
     main_action: Action,
-    /// The result of the request's access check so far: the first denial, or how it is allowed.
-    verdict: Result<PermissionLevel, Refusal>,
-}
-
-/// The refusal for an action that policies don't allow.
-struct ActionDenial {
-    /// The access-denied error to return to the caller.
-    refusal: Refusal,
-    /// Whether the denial applies even if strict permissions are off.
-    applies_if_not_strict: bool,
+    /// The result of the request's access check so far: the first denial, if there is one.
+    verdict: Result<(), Refusal>,
 }
 
 impl ActionChecker<'_, '_> {
@@ -124,7 +98,7 @@ impl ActionChecker<'_, '_> {
                 self.check_action(
                     access_request,
                     (Action::TagResource, AccessTarget::NewKey),
-                    PolicyRequirement::AllowIfStrict,
+                    PolicyRequirement::Allow,
                 )?;
             }
             (Action::ReplicateKey, AccessTarget::Key(key)) => {
@@ -140,7 +114,7 @@ impl ActionChecker<'_, '_> {
                 self.check_action(
                     in_other_region,
                     (Action::CreateKey, AccessTarget::Account),
-                    PolicyRequirement::AllowIfStrict,
+                    PolicyRequirement::Allow,
                 )?;
                 if has(Of::RequestTag) {
                     // The replica has the id of the key, but neither its policy nor its grants.
@@ -148,7 +122,7 @@ impl ActionChecker<'_, '_> {
                     self.check_action(
                         in_other_region,
                         (Action::TagResource, AccessTarget::Key(&replica)),
-                        PolicyRequirement::AllowIfStrict,
+                        PolicyRequirement::Allow,
                     )?;
                 }
             }
@@ -160,7 +134,7 @@ impl ActionChecker<'_, '_> {
                 self.check_action(
                     in_other_region,
                     (self.main_action, target),
-                    PolicyRequirement::AllowIfStrict,
+                    PolicyRequirement::Allow,
                 )?;
             }
             (Action::AssumeRole | Action::AssumeRoleWithWebIdentity, _) => {
@@ -168,14 +142,14 @@ impl ActionChecker<'_, '_> {
                     self.check_action(
                         access_request,
                         (Action::TagSession, target),
-                        PolicyRequirement::AllowIfStrict,
+                        PolicyRequirement::Allow,
                     )?;
                 }
                 if has(Of::StsSourceIdentity) {
                     self.check_action(
                         access_request,
                         (Action::SetSourceIdentity, target),
-                        PolicyRequirement::AllowIfStrict,
+                        PolicyRequirement::Allow,
                     )?;
                 }
             }
@@ -184,32 +158,10 @@ impl ActionChecker<'_, '_> {
         Ok(())
     }
 
-    /// Evaluates policies for one action on one resource, and records a denial in the verdict.
+    /// Evaluates policies for one action on one resource, and records a denial in the verdict. Does
+    /// nothing after a denial.
     fn check_action(
         &mut self,
-        access_request: AccessRequest<'_>,
-        action_and_target: (Action, AccessTarget<'_>),
-        requirement: PolicyRequirement,
-    ) -> Result<(), ReadError> {
-        self.check_action_as(self.caller, access_request, action_and_target, requirement)?;
-        // Session tags or a source identity that no policy allowed must not add rights, so the
-        // action must also pass without them.
-        match self.caller.without_unallowed_labels() {
-            Some(without_labels) => self.check_action_as(
-                &without_labels,
-                access_request,
-                action_and_target,
-                requirement,
-            ),
-            None => Ok(()),
-        }
-    }
-
-    /// Evaluates policies for one action as `caller`, and updates the verdict. Does nothing after a
-    /// denial.
-    fn check_action_as(
-        &mut self,
-        caller: &AuthenticatedCaller,
         access_request: AccessRequest<'_>,
         action_and_target: (Action, AccessTarget<'_>),
         requirement: PolicyRequirement,
@@ -222,75 +174,62 @@ impl ActionChecker<'_, '_> {
             action_and_target.0 != self.main_action || access_request.region.is_some();
         let (explanation, denied) = self.caller_policies.evaluate(
             self.reader,
-            caller,
+            self.caller,
             access_request,
             action_and_target,
             |it| {
                 (
                     explains.then(|| explain_policy_evaluation(it)),
-                    ActionDenial::from_evaluation(it, access_request, requirement, is_additional),
+                    find_refusal(it, access_request, requirement, is_additional),
                 )
             },
         )?;
         if let Some(all) = &mut self.reader.explanations {
             all.extend(explanation);
         }
-        let Some(ActionDenial { refusal, applies_if_not_strict }) = denied else { return Ok(()) };
-        self.verdict = if applies_if_not_strict {
-            Err(refusal)
-        } else {
-            enforce_if_strict(self.reader, Err(refusal))?.map(|()| PermissionLevel::Leniently)
-        };
+        self.verdict = denied.map_or(Ok(()), Err);
         Ok(())
     }
 }
 
-impl ActionDenial {
-    /// Returns the denial if the evaluation does not meet the requirement `requirement`. `is_additional`
-    /// is true for an action other than the request's main one.
-    fn from_evaluation(
-        evaluation: &PolicyEvaluation<'_>,
-        access_request: AccessRequest<'_>,
-        requirement: PolicyRequirement,
-        is_additional: bool,
-    ) -> Option<Self> {
-        let denial = evaluation.decision.denial()?;
-        let is_explicit = matches!(denial, PolicyDenial::Explicit { .. });
-        let request = &evaluation.request;
-        let denial = match requirement {
-            PolicyRequirement::NoDenial if !is_explicit => {
-                // A grant names the role rather than this session, so the session's limits still
-                // apply.
-                let is_of_role = matches!(request.caller, PolicyCaller::RoleSession { .. });
-                (is_of_role && request.action == Action::RetireGrant)
-                    .then(|| evaluation.boundary_or_session_denial())??
-            }
-            _ => denial,
-        };
-        let message = match requirement {
-            PolicyRequirement::NoDenial => denial.message(&evaluation.request).to_string(),
-            PolicyRequirement::Allow | PolicyRequirement::AllowIfStrict => {
-                evaluation.denial_message(denial)
-            }
-        };
-        let (kind, mut cause) =
-            strongroom_policy::explain_denial(&evaluation.request, &evaluation.policies, denial);
-        if is_additional {
-            let region_suffix =
-                access_request.region.map(|region| format!(" in {region}")).unwrap_or_default();
-            cause = format!(
-                "the call also needs {}{region_suffix}: {cause}",
-                evaluation.request.action
-            );
+/// Returns the refusal if the evaluation does not meet `requirement`. `is_additional` is true for an
+/// action other than the request's main one.
+fn find_refusal(
+    evaluation: &PolicyEvaluation<'_>,
+    access_request: AccessRequest<'_>,
+    requirement: PolicyRequirement,
+    is_additional: bool,
+) -> Option<Refusal> {
+    let denial = evaluation.decision.denial()?;
+    let is_explicit = matches!(denial, PolicyDenial::Explicit { .. });
+    let request = &evaluation.request;
+    let denial = match requirement {
+        PolicyRequirement::NoDenial if !is_explicit => {
+            // A grant names the role rather than this session, so the session's limits still
+            // apply.
+            let is_of_role = matches!(request.caller, PolicyCaller::RoleSession { .. });
+            (is_of_role && request.action == Action::RetireGrant)
+                .then(|| evaluation.boundary_or_session_denial())??
         }
-        let (operation, message, cause) = (access_request.operation, message.into(), cause.into());
-        let applies_if_not_strict = is_explicit || requirement != PolicyRequirement::AllowIfStrict;
-        let team = request.caller.arn().split_once(":user/teams/");
-        let team = team.and_then(|(_, rest)| rest.split('/').next()).map(Box::from);
-        let action = Some(request.action);
-        let refusal = Refusal::NotAuthorised { operation, message, cause, kind, action, team };
-        Some(Self { refusal, applies_if_not_strict })
+        _ => denial,
+    };
+    let message = match requirement {
+        PolicyRequirement::NoDenial => denial.message(&evaluation.request).to_string(),
+        PolicyRequirement::Allow => evaluation.denial_message(denial),
+    };
+    let (kind, mut cause) =
+        strongroom_policy::explain_denial(&evaluation.request, &evaluation.policies, denial);
+    if is_additional {
+        let region_suffix =
+            access_request.region.map(|region| format!(" in {region}")).unwrap_or_default();
+        cause =
+            format!("the call also needs {}{region_suffix}: {cause}", evaluation.request.action);
     }
+    let (operation, message, cause) = (access_request.operation, message.into(), cause.into());
+    let team = request.caller.arn().split_once(":user/teams/");
+    let team = team.and_then(|(_, rest)| rest.split('/').next()).map(Box::from);
+    let action = Some(request.action);
+    Some(Refusal::NotAuthorised { operation, message, cause, kind, action, team })
 }
 
 /// Builds the readable account of how policies decided one action, which a simulation reports.

@@ -11,10 +11,7 @@ use crate::{
     access::{AuthenticatedCaller, sessions::session_user_id},
     algorithms::KeyAlgorithm,
     decision::DecisionReader,
-    rows::{
-        Key, KeyAliases, KeyTags, cluster::ClusterInfo, read::ReadError, schedule::days_to_ms,
-        tables::RowId,
-    },
+    rows::{Key, KeyAliases, KeyTags, read::ReadError, schedule::days_to_ms, tables::RowId},
 };
 
 /// A decision that depends on the current time must be admitted within this period, or it is made
@@ -158,10 +155,6 @@ fn read_current_time(reader: &mut DecisionReader<'_>) -> UnixMillis {
 /// so does a restore, which loses the latest uses.
 fn days_without_use(reader: &mut DecisionReader<'_>, key: &Key) -> Result<i64, ReadError> {
     let ctx = reader.ctx;
-    if ctx.cluster.version < ClusterInfo::VERSION_WITH_STRICT_PERMISSIONS {
-        // A member of an older version could not check the last use in a read set.
-        return Ok(0);
-    }
     let last = ctx.rows.last_use(key.id)?;
     let restore =
         ctx.cluster.earlier_histories.last().map(|earlier| AuditSequence(earlier.audit_size));
@@ -242,13 +235,11 @@ impl ConditionValues for RequestConditionValues<'_, '_, '_> {
         };
     }
 
-    fn is_withheld(&self, claim: &str, effect: policy::Effect) -> bool {
+    fn is_withheld(&self, claim: &str) -> bool {
         let crate::LoginMethod::WebIdentity(identity) = &self.authenticated.login else {
             return false;
         };
-        // An upgrade must not change the meaning of an `Allow` for all but some groups.
-        (effect == policy::Effect::Deny || identity.settings.extended_names)
-            && identity.withholds(claim)
+        identity.withholds(claim)
     }
 
     fn context_len(&self) -> usize {

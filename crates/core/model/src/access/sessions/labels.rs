@@ -2,18 +2,14 @@
 //!
 //! Source: the IAM User Guide's pages on session tags and source identities.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use strongroom_base::limits;
 use strongroom_policy::Key as Of;
 
-use super::{Session, check_session_identifier};
+use super::check_session_identifier;
 use crate::{
     access::{
-        AuthenticatedCaller, LoginMethod,
         rights::RequestDetail,
         tags::{Tags, tags_within_limits},
     },
@@ -39,9 +35,6 @@ pub struct SessionLabels {
     /// The value of `sts:SourceIdentity`: a name for whoever started the session. Chained sessions
     /// inherit it and can't change it.
     pub(crate) source_identity: Option<String>,
-    /// Whether the labels were accepted without a policy that allows them, because strict
-    /// permissions are off. Such labels can only take rights away.
-    pub(crate) only_restricts: bool,
 }
 
 impl SessionLabels {
@@ -123,8 +116,7 @@ impl SessionLabels {
             let problem = FieldProblem::Malformed("that of the session that calls");
             return Err(Refusal::invalid("source_identity", problem));
         }
-        let inherits = !earlier.transitive_keys.is_empty() || earlier.source_identity.is_some();
-        Ok(Self { only_restricts: inherits && earlier.only_restricts, ..labels })
+        Ok(labels)
     }
 
     /// Returns the labels as condition key values for the request that starts the session.
@@ -145,15 +137,5 @@ impl SessionLabels {
         let tags = self.tags.iter().map(|(key, value)| (format!("tag:{key}"), value));
         let source = self.source_identity.iter().map(|it| ("source_identity".to_owned(), it));
         tags.chain(source).fold(event, |event, (name, value)| event.parameter(name, value))
-    }
-}
-
-impl AuthenticatedCaller {
-    /// Returns a copy of the caller without its session's labels, if those labels may only take
-    /// rights away. Returns `None` otherwise.
-    pub(crate) fn without_unallowed_labels(&self) -> Option<Self> {
-        let session = self.session().filter(|session| session.labels.only_restricts)?;
-        let session = Session { labels: SessionLabels::default(), ..session.clone() };
-        Some(Self { login: LoginMethod::Session(Arc::new(session)), ..self.clone() })
     }
 }

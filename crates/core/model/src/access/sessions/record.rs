@@ -17,7 +17,7 @@ use crate::{
     decision_context::DecisionContext,
     rows::{
         IdentityProvider, Principal, RoleTrust,
-        cluster::{ClusterInfo, RecordError},
+        cluster::RecordError,
         read::{ReadError, ReadSet},
         tables::RowId,
     },
@@ -84,6 +84,10 @@ impl DecryptedSessionRecord {
         let record: store::SessionRecord = format::decode(RECORD_NAME, bytes)?;
         let origin = super::ProviderOrigin::from_record(&record);
         let secret = SecretBytes::take_from(record.secret);
+        // No policy allowed the labels of such a session, so they must not give it any rights.
+        if record.labels_only_narrow {
+            return Err(field("labels_only_narrow"));
+        }
         let policy = match record.policy.as_str() {
             "" => None,
             text => Some(
@@ -120,7 +124,6 @@ impl DecryptedSessionRecord {
                     tags: record.tags.into_iter().map(|tag| (tag.key, tag.value)).collect(),
                     transitive_keys: record.transitive_tag_keys.into_iter().collect(),
                     source_identity: Some(record.source_identity).filter(|it| !it.is_empty()),
-                    only_restricts: record.labels_only_narrow,
                 },
                 provider: Some(record.provider).filter(|name| !name.is_empty()),
                 token_role: match record.token_role {
@@ -164,9 +167,12 @@ pub(crate) fn authenticate_session(
     if ctx.cluster_time > record.expires {
         return Ok(Err(AuthenticationFailure::Expired));
     }
-    if ctx.cluster.version >= ClusterInfo::VERSION_WITH_REVOCATIONS
-        && is_origin_revoked(reads, ctx, &record)?
+    if record.session.policy.is_some()
+        && ctx.cluster.migration.has_ended_session_policy(record.session.issued)
     {
+        return Ok(Err(AuthenticationFailure::Expired));
+    }
+    if is_origin_revoked(reads, ctx, &record)? {
         return Ok(Err(AuthenticationFailure::RevokedByRole));
     }
     if let Some(starting_key) = record.access_key_of_user {

@@ -79,7 +79,7 @@ pub fn get_session_token(
         role_id: caller.principal_id().as_bytes().to_vec(),
         issued_ms: issued.0,
         expires_ms: expires.0,
-        sole_holder: caller.stays_sole_holder(ctx.cluster),
+        sole_holder: caller.sole_holder,
         user_access_key_id: access_key.to_string(),
         user_revocations: caller.principal.session_revocations,
         ..store::SessionRecord::default()

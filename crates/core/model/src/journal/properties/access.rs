@@ -1,7 +1,7 @@
 //! The journalled properties of users, roles, groups, policies and identity providers.
 
 use serde_json::json;
-use strongroom_operations::{JournalProperty, ObjectKind, legacy::journal::PATH_PREFIX};
+use strongroom_operations::{JournalProperty, ObjectKind, stored_text::journal::PATH_PREFIX};
 
 use super::{PropertySet, expiry_suffix, format_options, principal_object};
 use crate::rows::*;
@@ -234,15 +234,14 @@ impl PropertySet {
             created: _,
             tags,
             thumbprints,
-            extended_names,
+            stored_extended_names: _,
             required_claims,
             unconfirmed,
         } = provider;
         self.current_object = ObjectKind::Provider.object(issuer);
         self.set_exists_on_path("");
-        let switch = if *extended_names { "on" } else { "off" };
         let settings = json!({
-            "audience": audiences, "keys": keys, "extended-names": switch,
+            "audience": audiences, "keys": keys,
             "required-claims": Some(required_claims).filter(|all| !all.is_empty()),
         });
         self.set(JournalProperty::Settings, format_options(settings));

@@ -5,7 +5,7 @@ use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use strongroom_base::{CertificateId, UnixMillis};
-use strongroom_operations::{EventNames, JournalProperty, ObjectKind};
+use strongroom_operations::{JournalProperty, ObjectKind};
 use strongroom_store_proto::{
     self as format,
     store::{self, PlainName},
@@ -93,14 +93,13 @@ impl PropertySet {
             access,
             client_identity,
             every_ms,
-            event_names,
+            stored_event_names: _,
         } = target;
         self.current_object = ObjectKind::Feed.object(name);
         let mut value = json!({
             "destination": destination,
             "format": format,
             "every": format_seconds(*every_ms),
-            "event-names": event_names.map(EventNames::name),
             "key-id": key.map(|key| key.to_string()),
             "paused": *history != cluster.history,
         });
@@ -196,7 +195,11 @@ impl PropertySet {
             PlainName::Cluster => {
                 // A rekey is journalled by its seal configuration. No request changes the
                 // record's other fields.
-                let sealed_ms = ClusterInfo::decode(bytes)?.sealed_ms;
+                let ClusterInfo { sealed_ms, migration, .. } = ClusterInfo::decode(bytes)?;
+                all.set_optional(
+                    JournalProperty::HeldByMigration,
+                    migration.holds_anything().then_some("yes"),
+                );
                 all.set_optional(
                     JournalProperty::SealedAll,
                     (sealed_ms > 0).then(|| format_date(UnixMillis(sealed_ms))),

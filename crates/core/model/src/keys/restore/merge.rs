@@ -18,7 +18,6 @@ use crate::{
     rows::{
         ImportedMaterial, Key, KeyImports, KeyManager, KeyOrigin, KeyState, KeyVersionOrigin,
         MultiRegionState, RestorationInfo, RestoredKeyVersion, RotationSchedule,
-        cluster::ClusterInfo,
         read::{FoundRow, ReadError},
         schedule::days_to_ms,
         tables::RowId,
@@ -329,15 +328,6 @@ fn new_restored_key(ctx: &DecisionContext<'_>, source: &Key) -> Key {
         has_grants: false,
         multi_region: source.multi_region.as_ref().map(|_| MultiRegionState::new(region)),
         restoration: None,
-        min_decryption_version: if ctx.cluster.version >= ClusterInfo::VERSION_WITH_RENEWAL {
-            source.min_decryption_version
-        } else {
-            KeyVersion::FIRST
-        },
-        records_digests: source.records_digests && ctx.cluster.has_journal(),
-        exposed_through: source
-            .exposed_through
-            .filter(|_| ctx.cluster.version >= ClusterInfo::VERSION_WITH_RENEWAL),
         ..source.clone()
     }
 }

@@ -10,10 +10,7 @@ use strongroom_aws::{
 };
 use strongroom_base::UnixMillis;
 use strongroom_model::IamCall;
-use strongroom_node::{
-    commit::{caller::RequestCredentials, errors},
-    membership::versions,
-};
+use strongroom_node::commit::{caller::RequestCredentials, errors};
 use strongroom_server_common::aws;
 use strongroom_wire::{Rpc, v1};
 use tonic::Status;
@@ -78,7 +75,6 @@ impl<'a> IamRequest<'a> {
     ) -> Result<Self, Status> {
         // Authenticate first, so that the form is parsed only for a valid signer.
         let signer = aws_request.authenticate(IAM_SIGNING_NAME).await?;
-        versions::require_iam(&aws_request.core.replica)?;
         let query = aws_request.signed_request_line.uri.query().unwrap_or_default();
         let form =
             QueryForm::parse(&format!("{query}&{}", String::from_utf8_lossy(&aws_request.body)));

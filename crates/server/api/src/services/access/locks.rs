@@ -7,17 +7,14 @@ use strongroom_base::limits;
 use strongroom_model::{
     self as model, LockOutInput, LockOutStep, LockOutSuspect, LockedPerson, RowId, RowTable,
 };
-use strongroom_node::{
-    commit::{
-        attempt::{RequestEffect, commit, read, search},
-        caller::UnverifiedCaller,
-        errors,
-    },
-    membership::versions,
+use strongroom_node::commit::{
+    attempt::{RequestEffect, commit, read, search},
+    caller::UnverifiedCaller,
+    errors,
 };
 use strongroom_operations::Reason;
 use strongroom_server_common::statuses;
-use strongroom_wire::{AuditedRequest, v1};
+use strongroom_wire::v1;
 use tonic::{Request, Response, Status};
 use zeroize::Zeroizing;
 
@@ -39,23 +36,13 @@ fn locked_person_message(person: LockedPerson) -> v1::LockedPerson {
 }
 
 impl AccessService {
-    /// Returns the caller of a request about lock-outs. Fails unless the cluster version supports
-    /// them.
-    fn caller_requiring_lock_outs(
-        &self,
-        request: &Request<impl AuditedRequest>,
-    ) -> Result<UnverifiedCaller, Status> {
-        versions::require_journal(&self.core.replica, "lock-outs")?;
-        UnverifiedCaller::from_request(request)
-    }
-
     /// Handles `LockOut`: revokes all credentials and sessions of suspected people, and prevents
     /// them from getting new ones.
     pub(super) async fn lock_out(
         &self,
         request: Request<v1::LockOutRequest>,
     ) -> Result<Response<v1::LockOutResponse>, Status> {
-        let caller = self.caller_requiring_lock_outs(&request)?;
+        let caller = UnverifiedCaller::from_request(&request)?;
         let texts = Zeroizing::new(request.into_inner().suspects);
         if !(1..=limits::SUSPECTS_MAX).contains(&texts.len()) {
             return Err(errors::invalid_argument("suspects", "must have 1 to 256 items"));
@@ -126,7 +113,7 @@ impl AccessService {
         &self,
         request: Request<v1::UnlockRequest>,
     ) -> Result<Response<v1::UnlockResponse>, Status> {
-        let caller = self.caller_requiring_lock_outs(&request)?;
+        let caller = UnverifiedCaller::from_request(&request)?;
         let name = LockOutSuspect::parse_name("principal", &request.get_ref().principal)
             .map_err(refusal_to_status)?;
         // The name is not part of the read set, so the node must be up to date.
@@ -143,7 +130,7 @@ impl AccessService {
         &self,
         request: Request<v1::ListLockOutsRequest>,
     ) -> Result<Response<v1::ListLockOutsResponse>, Status> {
-        let caller = self.caller_requiring_lock_outs(&request)?;
+        let caller = UnverifiedCaller::from_request(&request)?;
         let list = ScopedListRequest {
             operation: Operation::ListLockOuts,
             path_prefix: "",

@@ -65,8 +65,7 @@ pub(super) async fn assume_role(
         &request.session_name,
     )
     .await?;
-    let validated =
-        with_session_limits(core, validated, request.policy_arns, applicant.labels.clone())?;
+    let validated = with_session_limits(validated, request.policy_arns, applicant.labels.clone())?;
     let role = model::parse_role_reference("role", &request.role).map_err(refusal_to_status)?;
     let caller =
         caller.with_credentials(RequestCredentials::WebIdentity(applicant.web_identity_for(role)));
@@ -107,11 +106,13 @@ async fn find_provider(
         let secrets =
             core.lifecycle.serving_secrets().map_err(|phase| errors::sealed(phase.name()))?;
         let found = internal_transactions::decide_on(core, &secrets, |ctx| {
-            model::find_identity_provider(ctx, name)
+            model::migration::require_provider_released(ctx, name)
+                .map(|()| model::find_identity_provider(ctx, name))
         });
-        found.map_err(|error| errors::internal(&error))
+        found.map_err(refusal_to_status)?.map_err(|error| errors::internal(&error))
     };
-    if let Some(found) = find()? {
+    // This node may not yet know that the provider was created, or that its hold has ended.
+    if let Ok(Some(found)) = find() {
         return Ok(Some(found));
     }
     let until = caller.deadline().0.min(Instant::now() + CATCH_UP_TIMEOUT);
@@ -203,13 +204,9 @@ async fn authenticate_web_identity(
     let warning = identity.claims.warning();
     let missing_claim =
         settings.required_claims.iter().find(|it| !identity.claims.mentions(it)).cloned();
-    let TokenClaims { flat: mut claims, nested, mut withheld, .. } = identity.claims;
+    let TokenClaims { flat: mut claims, nested, withheld, .. } = identity.claims;
     let labels = SessionLabels::from_claims(&claims);
-    if settings.extended_names {
-        claims.extend(nested);
-    } else {
-        withheld.retain(|name| name == TokenClaims::GROUPS);
-    }
+    claims.extend(nested);
     let mut applicant = SignInApplicant {
         provider: name,
         settings,
@@ -287,7 +284,6 @@ pub(crate) async fn list_assumable_roles(
     }
     Ok(v1::ListAssumableRolesResponse {
         request_id: caller.info.request_id.to_string(),
-        extended_names: applicant.settings.extended_names,
         roles: page.entries,
         next_marker: listing.next_marker(core, page.resume_after.as_deref())?,
     })

@@ -15,7 +15,6 @@ use strongroom_model::{
 use strongroom_node::{
     commit::{attempt::search, caller::UnverifiedCaller},
     core::NodeCore,
-    membership::versions,
     replica::changes,
 };
 use strongroom_wire::v1;
@@ -43,7 +42,6 @@ impl AuditService {
         request: Request<v1::ListChangesRequest>,
     ) -> Result<Response<v1::ListChangesResponse>, Status> {
         let caller = UnverifiedCaller::from_request(&request)?;
-        versions::require_journal(&self.core.replica, "a journal of changes")?;
         let mut request = request.into_inner();
         let limit = parse_page_limit(
             std::mem::take(&mut request.limit),

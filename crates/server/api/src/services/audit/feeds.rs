@@ -16,9 +16,8 @@ use strongroom_node::{
         errors,
     },
     core::NodeCore,
-    membership::versions::{require_event_names, require_feed_updates, require_retention},
 };
-use strongroom_operations::{EventNames, Reason};
+use strongroom_operations::Reason;
 use strongroom_state::{ScanOrder, TablesError, window};
 use strongroom_wire::v1;
 use tonic::Status;
@@ -64,18 +63,7 @@ fn parse_feed_target(request: v1::CreateAuditFeedRequest) -> Result<FeedTarget, 
     let format = if format.is_empty() { usual_format.to_owned() } else { format };
     let form: ExportFormat =
         format.parse().map_err(|problem| errors::invalid_argument("format", problem))?;
-    let event_names = EventNames::from_name(&request.event_names);
     let problems = [
-        (
-            event_names.is_none() && !request.event_names.is_empty(),
-            "event_names",
-            "must be aws or strongroom",
-        ),
-        (
-            event_names.is_some() && form == ExportFormat::Json,
-            "event_names",
-            "is only for the formats cloudtrail and ocsf",
-        ),
         (every_seconds > 3600, "every_seconds", "must be at most 3600"),
         (ca.len() > 32 << 10, "ca", "must be at most 32 KiB long"),
         (header.expose().len() > 8 << 10, "header", "must be at most 8 KiB long"),
@@ -107,7 +95,17 @@ fn parse_feed_target(request: v1::CreateAuditFeedRequest) -> Result<FeedTarget, 
         secret_access_key: header,
     });
     let every_ms = 1000 * if every_seconds == 0 { usual_seconds } else { every_seconds };
-    Ok(FeedTarget { name, format, destination, access, client_identity, every_ms, event_names })
+    // During a rolling upgrade, a leader of the previous release may deliver the feed.
+    let stored_event_names = if form == ExportFormat::Json { "" } else { "aws" }.to_owned();
+    Ok(FeedTarget {
+        name,
+        format,
+        destination,
+        access,
+        client_identity,
+        every_ms,
+        stored_event_names,
+    })
 }
 
 /// Validates and commits a new audit feed, or one that replaces a feed of the same name.
@@ -120,10 +118,6 @@ pub(super) async fn create_audit_feed(
     let key = model::KeyReference::parse_optional("key_id", &request.key_id);
     let target = parse_feed_target(request)?;
     let key = key.map_err(|refusal| errors::refused(&refusal))?;
-    require_retention(&core.replica)?;
-    if !target.client_identity.is_empty() {
-        require_feed_updates(&core.replica)?;
-    }
     // Authorise first, so that other callers can't learn from the errors what the configuration
     // allows.
     let retention = read_audit_retention(core, caller, Operation::CreateAuditFeed).await?;
@@ -145,7 +139,6 @@ pub(super) async fn update_audit_feed(
     let mut wiped = ZeroizingFeedRequest(request.feed.unwrap_or_default());
     let requested = &mut wiped.0;
     require_valid_feed_name(&requested.name)?;
-    require_feed_updates(&core.replica)?;
     if requested.replace || requested.from_start {
         return Err(errors::invalid_argument("feed", "can't have replace or from_start"));
     }
@@ -267,9 +260,6 @@ async fn validate_and_commit_feed(
     key: Option<&model::KeyReference>,
     start: FeedStart,
 ) -> Result<(), Status> {
-    if target.event_names.is_some() {
-        require_event_names(&core.replica)?;
-    }
     open_destination(&core.config.feeds, target).map_err(|error| match error {
         FeedDestinationError::Invalid(problem) => errors::invalid_argument("destination", &problem),
         FeedDestinationError::NotAllowed(..) => {
@@ -295,7 +285,6 @@ pub(super) async fn delete_audit_feed(
     name: &str,
 ) -> Result<(), Status> {
     require_valid_feed_name(name)?;
-    require_retention(&core.replica)?;
     commit(core, caller, RequestEffect::Change, |ctx, by, _| {
         model::delete_audit_feed(ctx, by, name)
     })
@@ -323,23 +312,21 @@ pub(super) async fn list_audit_feeds(
     caller: &UnverifiedCaller,
 ) -> Result<v1::ListAuditFeedsResponse, Status> {
     let feeds = read_feeds(core, caller, Operation::ListAuditFeeds).await?;
-    let cluster = core.lifecycle.serving_cluster().map_err(|phase| errors::sealed(phase.name()))?;
-    let event_names = |target: &FeedTarget| match target.format.parse() {
-        Ok(ExportFormat::Json) => "",
-        _ => target.event_names.unwrap_or(cluster.default_event_names()).name(),
-    };
     let size = *core.replica.audit_size.borrow();
-    let shown = feeds.iter().map(|AuditFeedState { row, is_paused, .. }| v1::AuditFeed {
+    let shown = feeds.iter().map(|AuditFeedState { row, is_paused, is_held, .. }| v1::AuditFeed {
         name: row.target.name.clone(),
         destination: row.target.destination.clone(),
         format: row.target.format.clone(),
-        event_names: event_names(&row.target).to_owned(),
         endpoint: row.target.access.endpoint.clone(),
         every_seconds: row.target.every_ms / 1000,
         next_sequence: row.progress.next_sequence,
         waiting: size.saturating_sub(row.progress.next_sequence),
         lost: row.progress.lost_events,
-        problem: row.progress.problem.clone(),
+        problem: if *is_held {
+            model::Refusal::HeldByMigration.to_string()
+        } else {
+            row.progress.problem.clone()
+        },
         rests: *is_paused,
         has_header: ReceiverUrl::is_server_destination(&row.target.destination)
             && !row.target.access.secret_access_key.is_empty(),

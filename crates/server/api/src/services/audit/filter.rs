@@ -277,10 +277,6 @@ impl AuditEventFilter {
         for (item, fit) in event.items.iter_mut().zip(&fits) {
             item.unmatched = *fit != FilterMatch::Yes;
         }
-        // Clients of version 0.9.0 use this field to check that the node applied the filter.
-        if events::is_batch(event) {
-            event.encryption_context.extend(self.encryption_context.iter().cloned());
-        }
         fits
     }
 

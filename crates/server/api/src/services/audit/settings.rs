@@ -11,7 +11,6 @@ use strongroom_node::{
         errors,
     },
     core::NodeCore,
-    membership::versions::require_retention,
     monitoring::audit_sample::RetainedAuditRange,
     replica::allowed_location::{LocationError, open_location},
 };
@@ -97,7 +96,6 @@ pub(super) async fn set_audit_retention(
     if let Some((_, field, problem)) = problems.into_iter().find(|it| it.0) {
         return Err(errors::invalid_argument(field, problem));
     }
-    require_retention(&core.replica)?;
     let requested =
         has_limit.then_some(AuditRetentionLimits { max_age_ms, max_bytes, discard_unarchived });
     commit(core, caller, RequestEffect::Change, |ctx, by, _| {
@@ -123,7 +121,6 @@ pub(super) async fn set_audit_archive(
         })
     };
     let requested = requested.map(checked).transpose()?;
-    require_retention(&core.replica)?;
     if let Some(AuditArchive { destination, store, .. }) = &requested {
         // Authorise first, so that other callers can't learn from the errors what the configuration
         // allows.

@@ -16,7 +16,6 @@ use strongroom_node::{
         errors,
     },
     core::NodeCore,
-    membership::versions,
     replica::allowed_location::{LocationError, open_location},
 };
 use strongroom_operations::Reason;
@@ -115,11 +114,6 @@ impl BackupScheduleRequest {
         core: &NodeCore,
         caller: &UnverifiedCaller,
     ) -> Result<v1::SetBackupScheduleResponse, Status> {
-        let (Self::Replace(SetBackupSchedule { log, .. })
-        | Self::Update(UpdateBackupSchedule { log, .. })) = self;
-        if log.continuous == Some(true) {
-            versions::require_continuous_backup(&core.replica)?;
-        }
         // Do a dry run first, so that no node contacts a location before the change has its
         // approval.
         let dry_run = read(core, caller, Operation::SetBackupSchedule, None, |ctx, by| {

@@ -13,7 +13,6 @@ use strongroom_node::{
         errors,
     },
     core::NodeCore,
-    membership::versions::require_revocations,
 };
 use strongroom_wire::v1;
 use tonic::Status;
@@ -24,7 +23,6 @@ pub(super) async fn list_caller_certificates(
     core: &NodeCore,
     caller: &UnverifiedCaller,
 ) -> Result<v1::ListCertificatesResponse, Status> {
-    require_revocations(&core.replica)?;
     // Copy the unlisted certificates first: any that leave this map meanwhile are in the state
     // after the ReadIndex.
     let unlisted = core.replica.certificates.unlisted();
@@ -127,7 +125,6 @@ async fn commit_revocation_change(
     caller: &UnverifiedCaller,
     change: &RevocationChange,
 ) -> Result<v1::CallerCertificate, Status> {
-    require_revocations(&core.replica)?;
     let certificate = commit(core, caller, RequestEffect::Change, |ctx, by, _| {
         model::change_revocation(ctx, by, &core.replica.certificates.revoked(), change)
     });

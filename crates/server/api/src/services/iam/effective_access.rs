@@ -15,7 +15,6 @@ use strongroom_model::{
 use strongroom_node::{
     commit::{attempt::search, caller::UnverifiedCaller},
     core::NodeCore,
-    membership::versions,
 };
 use strongroom_policy::Key as ConditionKey;
 use strongroom_wire::v1;
@@ -42,7 +41,6 @@ pub(super) async fn list(
     mut request: v1::ListEffectiveAccessRequest,
 ) -> Result<v1::ListEffectiveAccessResponse, Status> {
     const OPERATION: Operation = Operation::ListEffectiveAccess;
-    versions::require_effective_access(&core.replica)?;
     let mut query = AccessQuery::new(&request.key_ids, &request.principals, &request.covered_by)
         .map_err(refusal_to_status)?;
     (query.all_keys, query.all_principals) = (request.all_keys, request.all_principals);

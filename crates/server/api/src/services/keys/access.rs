@@ -12,7 +12,6 @@ use strongroom_node::{
         errors,
     },
     core::NodeCore,
-    membership::versions,
 };
 use strongroom_policy::GrantContextConstraint;
 use strongroom_wire::v1;
@@ -64,7 +63,6 @@ pub(super) async fn put_key_policy(
     caller: &UnverifiedCaller,
     request: v1::PutKeyPolicyRequest,
 ) -> Result<v1::PutKeyPolicyResponse, Status> {
-    versions::require_policies(&core.replica)?;
     let key = parse_managed_key("key_id", &request.key_id)?;
     let bypass = request.bypass_policy_lockout_safety_check;
     let policy = NewKeyPolicy::new(request.policy, bypass).map_err(refusal_to_status)?;
@@ -99,7 +97,6 @@ pub(super) async fn create_grant(
     caller: &UnverifiedCaller,
     request: v1::CreateGrantRequest,
 ) -> Result<v1::CreateGrantResponse, Status> {
-    versions::require_policies(&core.replica)?;
     let key = parse_managed_key("key_id", &request.key_id)?;
     let mut validated = model::CreateGrant::new(
         key,

@@ -159,7 +159,6 @@ pub(super) async fn retire_key_versions(
     caller: &UnverifiedCaller,
     request: v1::RetireKeyVersionsRequest,
 ) -> Result<v1::RetireKeyVersionsResponse, Status> {
-    strongroom_node::membership::versions::require_retired_versions(&core.replica)?;
     let key = parse_managed_key("key_id", &request.key_id)?;
     commit(core, caller, RequestEffect::Change, |ctx, by, _| {
         model::retire_key_versions(ctx, by, &key, KeyVersion(request.min_decryption_version))

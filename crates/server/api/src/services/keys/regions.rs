@@ -18,7 +18,6 @@ use strongroom_node::{
     },
     core::NodeCore,
     entropy::{OsEntropy, random_id},
-    membership::versions,
 };
 use strongroom_operations::Reason;
 use strongroom_server_common::statuses;
@@ -51,7 +50,6 @@ pub(super) async fn replicate_key(
     caller: &UnverifiedCaller,
     request: v1::ReplicateKeyRequest,
 ) -> Result<v1::ReplicateKeyResponse, Status> {
-    versions::require_multi_region(&core.replica)?;
     let region = request.replica_region;
     let key = parse_managed_key("key_id", &request.key_id)?;
     let is_configured = regions::find_region_config(core, &region).is_ok();
@@ -105,7 +103,6 @@ pub(super) async fn update_primary_region(
     caller: &UnverifiedCaller,
     request: v1::UpdatePrimaryRegionRequest,
 ) -> Result<v1::UpdatePrimaryRegionResponse, Status> {
-    versions::require_multi_region(&core.replica)?;
     let (key, region) = (parse_managed_key("key_id", &request.key_id)?, request.primary_region);
     let validated = KeyRegionRequest::new(key, "primary_region", region.clone(), true)
         .map_err(refusal_to_status)?;
@@ -128,7 +125,6 @@ pub(super) async fn forget_region(
     caller: &UnverifiedCaller,
     request: v1::ForgetRegionRequest,
 ) -> Result<v1::ForgetRegionResponse, Status> {
-    versions::require_multi_region(&core.replica)?;
     let key = parse_managed_key("key_id", &request.key_id)?;
     let validated =
         KeyRegionRequest::new(key, "region", request.region, true).map_err(refusal_to_status)?;
@@ -148,7 +144,6 @@ pub(super) async fn prepare_key_transfer(
 ) -> Result<v1::PrepareKeyTransferResponse, Status> {
     /// Preparing a key transfer needs the same permission as the synchronisation that follows it.
     const OPERATION: Operation = Operation::SynchronizeMultiRegionKey;
-    versions::require_multi_region(&core.replica)?;
     let key: Option<KeyId> = request.key_id.parse().ok().filter(KeyId::is_multi_region);
     let key = key.ok_or_else(|| {
         errors::invalid_argument("key_id", "must be the id of a multi-Region key")
@@ -179,7 +174,6 @@ pub(super) async fn synchronize_multi_region_key(
     caller: &UnverifiedCaller,
     request: v1::SynchronizeMultiRegionKeyRequest,
 ) -> Result<v1::SynchronizeMultiRegionKeyResponse, Status> {
-    versions::require_multi_region(&core.replica)?;
     let id: Option<RequestId> = request.transfer_id.parse().ok();
     let transfer = id.and_then(|id| core.seal.transfers.take(id, Instant::now()));
     let transfer = transfer.ok_or_else(|| {

@@ -10,7 +10,6 @@ use strongroom_node::{
         errors,
     },
     core::NodeCore,
-    membership::versions,
 };
 use strongroom_wire::v1;
 use tonic::Status;
@@ -24,7 +23,6 @@ pub(super) async fn set_approval_rule(
     caller: &UnverifiedCaller,
     request: v1::SetApprovalRuleRequest,
 ) -> Result<v1::SetApprovalRuleResponse, Status> {
-    versions::require_approvals(&core.replica)?;
     let rule = model::parse_approval_rule(request.required, request.valid_hours)
         .map_err(refusal_to_status)?;
     commit(core, caller, RequestEffect::Change, |ctx, by, _| {

@@ -105,7 +105,6 @@ pub(crate) fn identity_provider_message(
         created_ms: provider.created.0,
         tags: tag_messages(provider.tags),
         thumbprints: provider.thumbprints,
-        extended_names: Some(provider.extended_names),
         required_claims: Some(v1::RequiredClaims {
             names: provider.required_claims.into_iter().collect(),
         }),

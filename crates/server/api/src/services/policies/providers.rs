@@ -29,13 +29,8 @@ pub(super) async fn put_identity_provider(
     provider: Option<v1::IdentityProvider>,
 ) -> Result<v1::PutIdentityProviderResponse, Status> {
     let provider = provider.ok_or_else(|| errors::invalid_argument("provider", "is required"))?;
-    let v1::IdentityProvider { url, audiences, keys, ca, extended_names, required_claims, .. } =
-        provider;
-    let required_claims =
-        required_claims.map(|it| parse_required_claims(core, it.names)).transpose()?;
-    if extended_names == Some(true) {
-        strongroom_node::membership::versions::require_extended_names(&core.replica)?;
-    }
+    let v1::IdentityProvider { url, audiences, keys, ca, required_claims, .. } = provider;
+    let required_claims = required_claims.map(|it| parse_required_claims(it.names)).transpose()?;
     let name = model::provider_name("url", &url).map_err(refusal_to_status)?;
     let audiences = parse_audiences(audiences)?;
     let max = limits::PROVIDER_KEYS_BYTES_MAX;
@@ -81,7 +76,7 @@ pub(super) async fn put_identity_provider(
             (&name, &url),
             &audiences,
             (&keys, &ca),
-            (extended_names, required_claims.as_ref()),
+            required_claims.as_ref(),
         )
     })
     .await?;
@@ -89,7 +84,7 @@ pub(super) async fn put_identity_provider(
 }
 
 /// Validates the names of the claims that an identity provider's tokens must have.
-fn parse_required_claims(core: &NodeCore, names: Vec<String>) -> Result<BTreeSet<String>, Status> {
+fn parse_required_claims(names: Vec<String>) -> Result<BTreeSet<String>, Status> {
     const CLAIMS_MAX: usize = 16;
     const NAME_BYTES_MAX: usize = 256;
     let fits = |name: &String| {
@@ -101,9 +96,6 @@ fn parse_required_claims(core: &NodeCore, names: Vec<String>) -> Result<BTreeSet
             "must be at most {CLAIMS_MAX} names of 1 to {NAME_BYTES_MAX} bytes, without commas and spaces"
         );
         return Err(errors::invalid_argument("required_claims", &problem));
-    }
-    if !names.is_empty() {
-        strongroom_node::membership::versions::require_required_claims(&core.replica)?;
     }
     Ok(names.into_iter().collect())
 }

@@ -42,6 +42,7 @@ impl FinalDeliveries {
         let since = std::mem::replace(&mut self.audit_size, size);
         for old in std::mem::replace(&mut self.last_seen_feeds, feeds.to_vec()) {
             if old.is_paused
+                || old.is_held
                 || feeds.iter().any(|feed| receiver_identity(feed) == receiver_identity(&old))
             {
                 continue;

@@ -48,7 +48,7 @@ pub(super) fn authenticate(
         if revoked.contains(id) {
             found = Err(AuthenticationFailure::Disabled);
         } else if let Ok(by) = &mut found {
-            revoked.add_to_read_set(ctx.cluster, by);
+            revoked.add_to_read_set(by);
         }
     }
     if let Err(rejection) = &found {

@@ -196,9 +196,8 @@ async fn obtain_certificate(
         }
     }
     match refused {
-        // The cluster has no CA, the member runs an older program, or the cluster version is too
-        // old.
-        Some(status) if matches!(status.code(), Code::FailedPrecondition | Code::Unimplemented) => {
+        // The cluster has no CA.
+        Some(status) if status.code() == Code::FailedPrecondition => {
             tracing::debug!(reason = status.message(), "the cluster renews no certificate");
             Ok(None)
         }

@@ -119,7 +119,8 @@ impl BackupStateSummary {
     }
 
     /// Returns the cluster record for a cluster restored from this state, with a new history id
-    /// made from the random bytes `history`.
+    /// made from the random bytes `history`. It has the newest cluster version, and the state of an
+    /// older one is migrated at the first unseal.
     #[must_use]
     pub fn restored_cluster(&self, history: [u8; 16]) -> ClusterInfo {
         let history = strongroom_base::HistoryId::from_random(history);
@@ -127,7 +128,7 @@ impl BackupStateSummary {
         // before the entry that contains it.
         self.cluster
             .restored(history, Revision(self.index.0), self.audit_size)
-            .with_journal_start(&self.cluster, self.cluster_time.plus_ms(1))
+            .raised(self.cluster_time.plus_ms(1))
     }
 
     /// Returns the number of records in the backup's audit log.

@@ -98,7 +98,7 @@ pub(super) const FAILURES: &[(Kind, u64, &str, &str)] = &[
     (
         Kind::ClusterVersion,
         QUICK_RETRY_SECONDS,
-        "it can't raise the cluster version",
+        "it can't take the next step of the migration",
         COMMIT_FAILURE_ADVICE,
     ),
     (

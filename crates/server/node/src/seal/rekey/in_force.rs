@@ -12,10 +12,9 @@ use std::{
 use strongroom_barrier::{Nonces, Rekey};
 use strongroom_base::{NodeId, RequestId, SealEpoch, limits};
 use strongroom_crypto::{
-    HandoverKey, TransferKey, unwrap_handed_over_root_key, wrap_for_transfer,
-    wrap_root_key_for_handover,
+    TransferKey, unwrap_handed_over_root_key, wrap_for_transfer, wrap_root_key_for_handover,
 };
-use strongroom_model::{self as model, ClusterInfo, SealConfig};
+use strongroom_model::{self as model, SealConfig};
 use strongroom_operations::Reason;
 use strongroom_raft::PeerPool;
 use strongroom_state::TransactionVerdict;
@@ -139,9 +138,7 @@ async fn commit_new_root_key(
         init_token: current.seal.init_token,
         custody,
     };
-    if current.cluster.version >= ClusterInfo::VERSION_WITH_CUSTODY {
-        next.record_shares_verified(&Vec::from_iter(1..=scheme.shares()), core.clock.now());
-    }
+    next.record_shares_verified(&Vec::from_iter(1..=scheme.shares()), core.clock.now());
     let held = Arc::clone(&secrets);
     let decide = |ctx: &model::DecisionContext<'_>| {
         let wrap = |revision| held.rekeyed_keyring(ctx, rekey, revision);
@@ -167,7 +164,7 @@ async fn send_root_key_to_members(
 ) -> Result<(), Status> {
     let (cluster, epoch) = (rekey.config().cluster(), rekey.config().seal_epoch());
     let unsealed = secrets.expose(&core.seal.root_key_access);
-    let key = legacy_handover_key(core, secrets).unwrap_or(HandoverKey::Root(unsealed.root()));
+    let key = unsealed.root();
     let mut calls = tokio::task::JoinSet::new();
     for node in core.cluster.peers.nodes().into_iter().filter(|node| members.contains(node)) {
         let nonces = Nonces::generate(&mut OsEntropy);
@@ -188,14 +185,6 @@ async fn send_root_key_to_members(
         }
     }
     Ok(())
-}
-
-/// Returns the index key while older members may need it to authenticate a new root key. Later it
-/// proves nothing, because the holders of all earlier shares can know it.
-fn legacy_handover_key<'a>(core: &NodeCore, secrets: &'a Secrets) -> Option<HandoverKey<'a>> {
-    let keyring = secrets.expose(&core.seal.root_key_access).keyring();
-    (secrets.cluster.version < ClusterInfo::VERSION_WITH_RENEWAL)
-        .then(|| keyring.legacy_handover_key())
 }
 
 /// Sends the wrapped root key to one member, encrypted for a key pair that is used only once. So a
@@ -266,11 +255,9 @@ pub fn receive_root_key(core: &NodeCore, request: &peer::TakeRootKeyRequest) -> 
     let id = request.transfer_id.parse().ok();
     let key = id.and_then(|id| core.seal.transfers.take(id, Instant::now()));
     let wrapped = key.and_then(|key| key.unwrap_material(TRANSFER_LABEL, &request.sealed).ok());
-    // The sender may already have applied a higher cluster version, so always try the root key.
-    let current_root = HandoverKey::Root(secrets.expose(&core.seal.root_key_access).root());
-    let mut keys = [current_root].into_iter().chain(legacy_handover_key(core, &secrets));
+    let current_root = secrets.expose(&core.seal.root_key_access).root();
     let root = wrapped.and_then(|wrapped| {
-        keys.find_map(|key| unwrap_handed_over_root_key(key, cluster, epoch, wrapped.expose()).ok())
+        unwrap_handed_over_root_key(current_root, cluster, epoch, wrapped.expose()).ok()
     });
     let root =
         root.ok_or_else(|| Status::invalid_argument("this is no root key of the cluster"))?;

@@ -10,7 +10,6 @@ use tonic::Status;
 use crate::{
     commit::errors,
     core::NodeCore,
-    membership::versions,
     seal::{
         custody,
         parameters::{self, CeremonyParameters},
@@ -43,9 +42,6 @@ impl RekeyReceivers {
         scheme: ShareScheme,
     ) -> Result<Self, Status> {
         let holders = custody::parse_request_holders(&request.holders, scheme.shares())?;
-        if !holders.is_empty() {
-            versions::require_custody(&core.replica)?;
-        }
         let records = records::read_plain_records(&core.replica.state)
             .map_err(|error| errors::internal(&error))?;
         let current_custody = &records.seal.custody;

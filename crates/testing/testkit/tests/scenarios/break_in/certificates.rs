@@ -50,8 +50,8 @@ async fn a_front_hides_no_revoked_caller_and_can_be_revoked_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn revoking_begins_with_the_upgrade_and_searches_admit_what_older_events_lack() {
-    let cluster = Cluster::builder("revoked-upgraded").upgrading_from("0.8.0").await.unwrap();
+async fn an_upgraded_cluster_revokes_and_searches_admit_what_older_events_lack() {
+    let cluster = Cluster::builder("revoked-upgraded").upgraded_from("0.8.0").await.unwrap();
     let site = Site { props: Props { tenant: cluster.tenant().await.unwrap() }, cluster };
     let shop = site
         .cluster
@@ -61,10 +61,8 @@ async fn revoking_begins_with_the_upgrade_and_searches_admit_what_older_events_l
         .with_token(&site.tenant.user);
     let file = site.cluster.pki().files(TestIdentity::Application(1)).cert;
     let revoke = format!("certificate revoke {}", file.display());
-    site.shell().expect_output(&revoke, 1, "MEMBER_TOO_OLD");
     assert!(!site.is_locked_out(&shop).await);
 
-    site.cluster.finish_upgrade().await.unwrap();
     site.json(&revoke);
     assert!(site.is_locked_out(&shop).await);
     site.shell().expect_output(

@@ -38,12 +38,12 @@ async fn the_commands_undo_one_person_spare_a_colleague_and_keep_text_as_text() 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_team_sees_the_history_of_its_own_keys_only() {
     let site = Site::new(in_process("team-history")).await;
-    site.run("team create shop --lead shop-lead --token-out lead");
-    site.run("team update shop --reserve-prefix off");
-    let lead = fs::read_to_string(site.cluster.folder().join("lead")).unwrap();
-    let lead = CliRunner::new(&site.cluster, lead.trim());
     let foreign = &site.tenant.key_id;
     site.run(&format!("alias create shop/orders {foreign}"));
+    site.run("team create shop --lead shop-lead --token-out lead");
+    let lead = fs::read_to_string(site.cluster.folder().join("lead")).unwrap();
+    let lead = CliRunner::new(&site.cluster, lead.trim());
+
     lead.expect_output("key create --alias shop/own --tag team=shop", 0, "");
     site.run("alias update shop/orders shop/own");
 
@@ -67,16 +67,12 @@ async fn a_team_sees_the_history_of_its_own_keys_only() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn events_stand_in_for_the_time_before_an_upgrade() {
-    let cluster = Cluster::builder("upgraded-history").upgrading_from("0.2.0").await.unwrap();
+    let cluster = Cluster::builder("upgraded-history").upgraded_from("0.2.0").await.unwrap();
     let site = Site { props: Props { tenant: cluster.tenant().await.unwrap() }, cluster };
     let token = site.new_token("early", "user");
-    site.shell().expect_output("lock-out early", 1, "user revoke");
-    site.shell().expect_output("changes --since 1h", 3, "CreateToken");
-
-    site.cluster.finish_upgrade().await.unwrap();
     site.run(&format!("lock-out {token}"));
     assert!(site.is_locked_out(&site.caller(&token)).await);
-    let said = site.shell().expect_output("changes --since 1h", 3, "does not reach back");
+    let said = site.shell().expect_output("changes --since 2020-01-01", 3, "does not reach back");
     assert!(
         said.contains("CreateToken") && said.contains("lock-out: (none) -> locked out"),
         "{said}"

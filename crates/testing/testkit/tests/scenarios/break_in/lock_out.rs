@@ -228,11 +228,9 @@ mod extended {
 
         let denied = statement("Deny", ["strongroom:RevokeToken", "strongroom:CreateAccessKey"]);
         let limited = site.user_with("limited", json!([all, denied])).await;
-        for setting in ["off", "on"] {
-            site.run(&format!("policy iam {setting}"));
-            for line in ["lock-out responder", "user unlock ann"] {
-                CliRunner::new(&site.cluster, &limited).expect_output(line, 1, "explicit deny");
-            }
+
+        for line in ["lock-out responder", "user unlock ann"] {
+            CliRunner::new(&site.cluster, &limited).expect_output(line, 1, "explicit deny");
         }
 
         let eve = renew(&site.caller(&site.new_token("eve", "administrator"))).await.unwrap();

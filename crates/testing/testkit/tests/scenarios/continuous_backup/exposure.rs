@@ -53,9 +53,7 @@ mod long_continuous_backup {
     async fn versions_from_before_an_upgrade_count_too() {
         let folder = TempDir::new().unwrap();
         let builder = allow(Cluster::builder("upgraded-exposure"), &folder);
-        let site = Site::of(builder.upgrading_from(EARLIER_RELEASE).await.unwrap(), folder).await;
-        is_missing(&site, -1).await;
-        site.cluster.finish_upgrade().await.unwrap();
+        let site = Site::of(builder.upgraded_from(EARLIER_RELEASE).await.unwrap(), folder).await;
         until("status shows them", async || site.says("status", 0, "").contains("in no backup"))
             .await;
         site.store_shell().expect_output("backup create by-hand.srb", 0, "");

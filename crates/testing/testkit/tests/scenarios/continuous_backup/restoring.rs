@@ -226,9 +226,7 @@ mod long_continuous_backup {
     async fn the_replayed_state_has_the_hash_of_a_cluster_that_was_just_upgraded() {
         let folder = TempDir::new().unwrap();
         let builder = allow(Cluster::builder("replayed-upgrade"), &folder);
-        let site = Site::of(builder.upgrading_from(EARLIER_RELEASE).await.unwrap(), folder).await;
-        site.says("backup schedule set PLACE --continuous", 1, "version");
-        site.cluster.finish_upgrade().await.unwrap();
+        let site = Site::of(builder.upgraded_from(EARLIER_RELEASE).await.unwrap(), folder).await;
         assert_eq!(site.try_json("backup schedule show").unwrap()["continuous"], false);
         site.says("backup schedule set PLACE --every 365d --continuous --hold-new-material", 0, "");
         site.rotate(&site.tenant.key_id).await.unwrap();

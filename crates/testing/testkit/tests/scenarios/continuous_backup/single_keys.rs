@@ -194,18 +194,11 @@ mod long_backups {
                 backup = site.folder.path().join("first.srb");
                 let old = Cluster::builder("first")
                     .beside(&site.cluster)
-                    .upgrading_from(name(&folder))
+                    .upgraded_from(name(&folder))
                     .await
                     .unwrap();
                 let shell = CliRunner::new(&old, &fixture.tokens.administrator);
                 shell.expect_output(&format!("backup create {}", backup.display()), 0, "");
-                let restore = format!(
-                    "key restore {} --from {} {}",
-                    site.tenant.key_id,
-                    backup.display(),
-                    share_flags(&old)
-                );
-                shell.as_operator().expect_output(&restore, 1, "MEMBER_TOO_OLD");
                 old.finish().await.unwrap();
             }
 

@@ -76,6 +76,12 @@ impl OpenedFixture {
     /// Restores a release's backup with the current program, and unseals it with that release's
     /// shares.
     pub(super) async fn restore(folder: &Path) -> Self {
+        let (cluster, fixture) = Self::restore_sealed(folder).await;
+        Self::unsealed(folder, fixture, cluster).await
+    }
+
+    /// Restores a release's backup with the current program.
+    pub(super) async fn restore_sealed(folder: &Path) -> (Cluster, Fixture) {
         let mut fixture = Fixture::read(folder).unwrap();
         // Each restore must change this field, so that Kubernetes sees another key id.
         for read in fixture.reads.iter_mut().filter(|read| read.method.ends_with("/DescribeKey")) {
@@ -89,19 +95,21 @@ impl OpenedFixture {
         for node in cluster.nodes() {
             node.wait_seal("sealed").await.unwrap();
         }
-        Self::unsealed(folder, fixture, cluster).await
+        (cluster, fixture)
     }
 
-    async fn unsealed(folder: &Path, fixture: Fixture, cluster: Cluster) -> Self {
+    /// Unseals the running nodes, which then have the newest cluster version.
+    pub(super) async fn unsealed(folder: &Path, fixture: Fixture, cluster: Cluster) -> Self {
         cluster.remember_init_secrets(fixture.init_secrets());
         cluster.unseal_all().await.unwrap();
+        cluster.wait_newest_version().await.unwrap();
         // One node replayed its whole Raft log, the others opened their state: the result is the
         // same.
         cluster.require_equal_hashes().await.unwrap();
         let reader = ReleaseProtocol::from_fixture(folder).unwrap();
         let callers =
             |node: &Arc<Node>| ROLES.map(|role| node.caller().with_token(fixture.token(role)));
-        let callers = cluster.nodes().iter().map(callers).collect();
+        let callers = cluster.running().iter().map(callers).collect();
         Self { cluster, fixture, reader, folder: folder.to_owned(), callers, together: TOGETHER }
     }
 
@@ -112,13 +120,10 @@ impl OpenedFixture {
         self
     }
 
-    /// Sets an empty archive, as soon as the cluster has the version for it.
-    pub(super) async fn archives(&self, place: &Path) -> CliRunner<'_> {
+    /// Sets an empty archive.
+    pub(super) fn archives(&self, place: &Path) -> CliRunner<'_> {
         let shell = CliRunner::new(&self.cluster, self.fixture.token(As::Administrator));
-        let set = wait::until("the cluster has the version", PATIENCE, || async {
-            shell.run(&["audit", "archive", "set", place.to_str().unwrap()])
-        });
-        set.await.unwrap();
+        shell.run(&["audit", "archive", "set", place.to_str().unwrap()]).unwrap();
         shell
     }
 
@@ -135,7 +140,7 @@ impl OpenedFixture {
     /// Archives and prunes all events of the release. They are read as before, and so is what is derived from them.
     pub(super) async fn prunes(&self, place: &Path) {
         let (old, user) = (self.events().await, self.caller(0, As::User));
-        let shell = self.archives(place).await;
+        let shell = self.archives(place);
         shell.expect_output("audit retention set --max-size 1MiB", 0, "");
         let value = "a".repeat(3000);
         // Refusals, because a use would change what is said of its key.
@@ -161,6 +166,7 @@ impl OpenedFixture {
 
     /// Repeats calls, each on a different node, and compares the answers.
     pub(super) async fn repeat(&self, calls: &[Call]) {
+        let calls = Vec::from_iter(calls.iter().filter(|call| !call.is_removed()));
         let repeated = stream::iter(calls.iter().enumerate()).map(|(position, call)| async move {
             let now = call.replay(self.caller(position, call.role)).await;
             self.reader.compare(call, &now.explain(&call.method)?)
@@ -171,6 +177,13 @@ impl OpenedFixture {
 
     /// Everything that was noted is answered as it was then.
     pub(super) async fn answers_as_it_did(&self) {
+        self.answers_calls_as_it_did().await;
+        self.opens_the_envelope();
+        self.prints_as_it_did().await;
+    }
+
+    /// The audit log begins with the recorded events, and every recorded call gets its response.
+    pub(super) async fn answers_calls_as_it_did(&self) {
         let fixture = &self.fixture;
         let events = self.events().await;
         assert!(events.len() > fixture.events.len(), "no event since");
@@ -181,11 +194,9 @@ impl OpenedFixture {
         assert!(fixture.reads.len() > 100 && fixture.uses.len() > 100, "a poor fixture");
         self.repeat(&fixture.reads).await;
         self.repeat(&fixture.uses).await;
-        let revoked = self.cluster.node(1).caller().with_token(&fixture.tokens.revoked);
+        let revoked = self.caller(0, As::User).clone().with_token(&fixture.tokens.revoked);
         let refusal = revoked.access().who_am_i(WhoAmIRequest {}).await.unwrap_err();
         assert_eq!(refusal.reason(), "UNAUTHENTICATED");
-        self.opens_the_envelope();
-        self.prints_as_it_did().await;
     }
 
     /// The whole audit log, whose root is the one that nodes report.

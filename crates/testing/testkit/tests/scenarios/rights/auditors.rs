@@ -51,7 +51,6 @@ mod extended {
     async fn an_auditor_of_either_kind_lints_and_lists() {
         let site = Site::new("auditors").await;
         let AwsClient { access_key_id: id, secret_access_key: secret, .. } = populate(&site).await;
-        site.shell().expect_output("policy strict off", 0, "");
         let fixed = site
             .administer(
                 "Access/CreateToken",

@@ -98,11 +98,9 @@ async fn what_destroys_or_weakens_waits_and_what_stops_a_leak_does_not() {
         ("Policies/DeletePolicy", json!({ "policy_name": "unused" })),
         ("Policies/DeleteUser", json!({ "principal": "bob" })),
         ("Policies/DeleteRole", json!({ "role": "shop" })),
-        ("Policies/SetStrictPermissions", json!({ "enabled": false })),
     ] {
         with_approval(method, request).await;
     }
-    site.administer("Policies/SetStrictPermissions", json!({ "enabled": true })).await;
     site.administer("Keys/DisableKey", key.clone()).await;
     site.administer("Seal/SealNode", json!({})).await;
     site.finish().await;

@@ -5,6 +5,10 @@ use super::*;
 /// Its URL ends in a slash.
 pub(super) const ISSUER: &str = "https://id.example/";
 
+/// The roles that [`prepare`] creates.
+pub(super) const ROLES: [&str; 7] =
+    ["slash", "not-slash", "nested", "not-nested", "groups", "not-groups", "other-groups"];
+
 fn statement(effect: &str, provider: &str, operator: &str, key: &str, value: &str) -> Value {
     with(
         with(trust("Federated", provider), "Effect", effect),
@@ -45,18 +49,16 @@ fn request(site: &Site, subject: &str) -> Value {
     json!({ "session_name": "one", "web_identity_token": token })
 }
 
-async fn assume(site: &Site, subject: &str, role: &str) -> Result<Value, Status> {
+pub(super) async fn assume(site: &Site, subject: &str, role: &str) -> Result<Value, Status> {
     site.root
         .call("Access/AssumeRoleWithWebIdentity", with(request(site, subject), "role", role))
         .await
 }
 
 /// The roles that admit a person whose groups the provider left out.
-pub(super) async fn admitting(site: &Site) -> Vec<&'static str> {
+async fn admitting(site: &Site) -> Vec<&'static str> {
     let mut roles = Vec::new();
-    for role in
-        ["slash", "not-slash", "nested", "not-nested", "groups", "not-groups", "other-groups"]
-    {
+    for role in ROLES {
         match assume(site, "ann", role).await {
             Ok(_) => roles.push(role),
             denied => refused(denied, DENIED, ""),
@@ -66,7 +68,7 @@ pub(super) async fn admitting(site: &Site) -> Vec<&'static str> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn extended_names_are_on_for_a_new_provider_and_named_while_they_are_off() {
+async fn trust_policies_can_name_the_final_slash_and_nested_claims() {
     let site = Site::new("extended-names").await;
     prepare(&site).await;
     assert_eq!(admitting(&site).await, ["slash", "nested"]);
@@ -75,31 +77,16 @@ async fn extended_names_are_on_for_a_new_provider_and_named_while_they_are_off()
     site.create_role("mixed", &json!([trust("Federated", "id.example"), mixed])).await.unwrap();
     refused(assume(&site, "ann", "mixed").await, DENIED, "");
 
-    let put = format!("identity-provider put {ISSUER} --audience a --keys keys.json");
-    site.shell().expect_output(&format!("{put} --extended-names off"), 0, "");
-    site.shell().expect_output(&put, 0, "");
-    assert_eq!(admitting(&site).await, ["not-slash", "not-nested", "other-groups"]);
-    assert!(
-        site.create_role("ignored", &mixed)
-            .await
-            .unwrap_err()
-            .message()
-            .contains("--extended-names on")
-    );
+    // The same statement means nothing for a provider whose URL has no slash.
+    let put = "identity-provider put https://plain.example --audience a --keys keys.json";
+    site.shell().expect_output(put, 0, "");
+    let mixed = statement("Deny", "plain.example", "StringEquals", "plain.example/:sub", "ann");
+    refused(site.create_role("ignored", &mixed).await, "MALFORMED_POLICY", "has no final slash");
     site.write("mixed.json", document(&mixed));
-    site.shell().expect_output(
-        "policy lint mixed.json --kind trust --strict",
-        1,
-        "--extended-names on",
-    );
-    let accepted = site.create_role("advised", &trust("Federated", "id.example/")).await.unwrap();
-    assert!(accepted["advice"].to_string().contains("--extended-names on"));
-
-    site.require_second_person().await;
-    site.shell().expect_output(&format!("{put} --extended-names on"), 1, "APPROVAL_REQUIRED");
-    let change = site.approve_all().await.remove(0);
-    site.shell().expect_output(&format!("approval complete {change}"), 0, "");
-    assert_eq!(admitting(&site).await, ["slash", "nested"]);
+    site.shell().expect_output("policy lint mixed.json --kind trust --strict", 1, "no final slash");
+    let accepted =
+        site.create_role("advised", &trust("Federated", "plain.example/")).await.unwrap();
+    assert!(accepted["advice"].to_string().contains("has no final slash"));
     site.finish().await;
 }
 

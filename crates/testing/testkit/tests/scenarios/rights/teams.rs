@@ -141,12 +141,11 @@ mod extended {
     #[tokio::test(flavor = "multi_thread")]
     async fn no_known_way_raises_the_rights_of_a_lead() {
         let site = Site::new("teams-raise").await;
+        site.token("shop-outsider", "ROLE_ADMINISTRATOR").await;
         let shop = Team::create(&site, "shop").await;
         let bank = Team::create(&site, "bank").await;
         let lead_arn = arn("user/teams/shop/shop-lead");
         site.role("outside", &trust("AWS", &lead_arn), &allow("*")).await;
-        site.shell().expect_output("team update shop --reserve-prefix off", 0, "");
-        site.token("shop-outsider", "ROLE_ADMINISTRATOR").await;
 
         // Even what names the lead from outside gives it nothing.
         let open = json!({ "key_id": bank.key, "policy": key_policy(allow("kms:*")) });

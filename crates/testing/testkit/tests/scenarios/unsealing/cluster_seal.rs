@@ -119,12 +119,9 @@ mod long_unsealing {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn before_an_upgrade_ends_the_command_names_the_members_that_it_cannot_seal() {
-        let cluster = Cluster::builder("seal-upgrade").upgrading_from("0.9.0+13").await.unwrap();
+    async fn one_command_seals_all_members_of_an_upgraded_cluster() {
+        let cluster = Cluster::builder("seal-upgrade").upgraded_from("0.9.0+13").await.unwrap();
         let site = Site { cluster, props: Props { keys: TempDir::new().unwrap() } };
-        site.as_administrator("seal --all", 1, "Node 2 may still serve");
-        site.cluster.unseal_all().await.unwrap();
-        site.cluster.finish_upgrade().await.unwrap();
         site.serves().await;
         site.as_administrator("seal --all", 0, "No member can use a key");
         site.stay_sealed(&NODES).await;

@@ -298,7 +298,7 @@ async fn the_page_recovers_a_cluster_with_one_of_everything_and_locks_the_attack
 #[tokio::test(flavor = "multi_thread")]
 async fn the_page_recovers_a_cluster_of_release_0_11() {
     let desk = Desk::new();
-    let old = desk.builder("compromised-0-11").upgrading_from("0.11.0").await.unwrap();
+    let old = desk.builder("compromised-0-11").upgraded_from("0.11.0").await.unwrap();
     desk.open_shop(&old);
     let (new, _) = desk.recover(&old).await;
 

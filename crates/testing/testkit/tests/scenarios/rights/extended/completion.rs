@@ -26,8 +26,9 @@ async fn every_change_that_can_be_completed_makes_the_round_trip() {
     let eve = eve.with_token(&new_token);
 
     let pending = async || site.call(ListPendingChangesRequest::default()).await.unwrap().changes;
-    // It has no call of gRPC. The scenario `second_person` completes it.
-    let mut completed = BTreeSet::from(["KmipDestroy".to_owned()]);
+    // The first has no call of gRPC, and the second needs an upgraded cluster. The scenarios
+    // `second_person` and `event_names` complete them.
+    let mut completed = BTreeSet::from(["KmipDestroy", "AcceptMigration"].map(str::to_owned));
     for line in requests.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let (method, request) = line.split_once(' ').unwrap();
         let Err(status) = site.root.call(method, request.parse().unwrap()).await else {

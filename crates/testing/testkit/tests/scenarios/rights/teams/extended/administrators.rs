@@ -45,7 +45,7 @@ async fn a_file_for_a_team_does_the_same_whoever_applies_it() {
         ("users.shop-web.policies = ['bank-app']", "outside the team"),
         ("aliases.'shop/theirs' = 'bank/first'", "lacks the team's tag"),
         ("keys.'shop/first'.tags.Team = 'bank'", "team=shop"),
-        ("cluster.iam_permissions = false", "can't have"),
+        ("cluster.approval.required = false", "can't have"),
     ] {
         site.write("beyond.toml", beyond);
         shell.expect_output("apply beyond.toml --team shop", 1, words);
@@ -82,18 +82,13 @@ async fn the_prefix_of_a_team_is_refused_outside_it_or_warned_of() {
     // The cluster came with one.
     assert_eq!(keys["keys"].as_array().unwrap().len(), 3, "a wrong alias has left a key");
 
-    lead.expect_output("team update shop --reserve-prefix off", 1, DENIED);
-    shell.expect_output("team update shop --reserve-prefix off", 0, "not reserved");
-    for (create, _) in creations {
-        shell.expect_output(
-            &create.replace("NAME", "out"),
-            0,
-            "team update shop --reserve-prefix on",
-        );
+    // What had the prefix before the team existed stays, and is pointed out.
+    for (create, _) in &creations[..5] {
+        shell.expect_output(&create.replace("shop", "mall").replace("NAME", "out"), 0, "");
     }
-    let said = shell.expect_output("policy lint", 0, "alias/shop/out has the prefix");
-    assert_eq!(said.matches("note: ").count(), creations.len(), "{said}");
-    shell.expect_output("team update shop --reserve-prefix on", 0, "shop-out2 has the prefix");
-    shell.expect_output("alias update shop/in shop/out", 1, "prefix of the team");
+    shell.expect_output("team create mall --token-out mall", 0, "mall-out has the prefix");
+    let said = shell.expect_output("policy lint", 0, "alias/mall/out has the prefix");
+    assert_eq!(said.matches("note: ").count(), 5, "{said}");
+    shell.expect_output("alias update shop/in mall/out", 1, "prefix of the team");
     site.finish().await;
 }

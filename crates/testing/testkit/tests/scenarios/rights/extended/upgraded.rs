@@ -1,12 +1,10 @@
-//! Each rule that depends on the cluster version holds as soon as an upgrade has raised it, on nodes
-//! that were not unsealed again. A new rule of that kind gets a step here.
+//! The rules that the first release lacked hold in its data as soon as that is migrated.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use strongroom_testkit::{SkewedClock, fixture::Fixture, kmip, skip, wait};
 
 use super::*;
-use crate::extended::rekey::rekey;
 
 /// It has cluster version 1, so every rule is new to it.
 const FIRST_RELEASE: &str = "0.1.0";
@@ -15,7 +13,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 #[tokio::test(flavor = "multi_thread")]
 async fn rules_about_access_hold_right_after_an_upgrade() {
     let builder = Cluster::builder("upgraded-access").kmip();
-    let site = Site::on(builder.upgrading_from(FIRST_RELEASE).await.unwrap());
+    let site = Site::on(builder.upgraded_from(FIRST_RELEASE).await.unwrap());
     let new_calls = [
         ("Policies/CreateGroup", json!({ "group_name": "clerks" })),
         ("Access/CreateAccessKey", json!({ "principal": "root" })),
@@ -27,10 +25,6 @@ async fn rules_about_access_hold_right_after_an_upgrade() {
         ("Policies/CreateUser", json!({ "principal_name": "carl", "path": "/team/" })),
         ("Audit/SetAuditRetention", json!({ "retention": { "max_age_seconds": 1 << 30 } })),
     ];
-    for (method, request) in new_calls.clone() {
-        refused(site.root.call(method, request).await, "MEMBER_TOO_OLD", "");
-    }
-    site.cluster.finish_upgrade().await.unwrap();
     for (method, request) in new_calls {
         site.administer(method, request).await;
     }
@@ -107,23 +101,6 @@ async fn rules_about_backups_and_members_hold_right_after_an_upgrade() {
     fs::write(site.cluster.folder().join("share"), &site.cluster.init_secrets().shares[0]).unwrap();
     shell.expect_output("share verify --share-file share", 0, "");
     shell.expect_output("cluster remove 3", 0, "");
-    site.finish().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_backup_ends_the_warning_about_a_rekey_from_before_the_upgrade() {
-    const WARNING: &str = "backup_needs_earlier_shares";
-    let site = Site::on(Cluster::builder("upgraded-rekey").upgrading_from("0.8.0").await.unwrap());
-    let shell = CliRunner::new(&site.cluster, &site.token);
-    shell.expect_output("backup schedule remove", 0, "");
-    rekey(&site.cluster, 2, 2).await;
-    // It needs no shares to report its version.
-    site.cluster.node(3).start().await.unwrap();
-    site.cluster.wait_newest_version().await.unwrap();
-
-    site.cluster.node(1).wait_warning(WARNING, true).await.unwrap();
-    shell.expect_output("backup create own.srb", 0, "");
-    site.cluster.node(1).wait_warning(WARNING, false).await.unwrap();
     site.finish().await;
 }
 
