@@ -8,8 +8,8 @@ use strongroom_compat_check::{Item, compare, hold, source};
 use crate::{args::Cli, commands, failure, profile::ProfileFile};
 
 /// What scripts rely on in an argument.
-fn of_argument(command: &str, argument: &Arg) -> Item {
-    let name = match (argument.get_long(), argument.get_short(), argument.get_index()) {
+fn of_argument(command: &str, argument: &Arg, long: Option<&str>) -> Item {
+    let name = match (long, argument.get_short(), argument.get_index()) {
         (Some(long), _, _) => format!("{command} --{long}"),
         (None, Some(short), _) => format!("{command} -{short}"),
         (None, None, index) => format!("{command} [{}]", index.unwrap_or_default()),
@@ -57,8 +57,12 @@ fn walk(path: &str, command: &Command, items: &mut Vec<Item>) {
         argument.is_global_set() || ["help", "version"].contains(&argument.get_id().as_str())
     };
     let own = command.get_arguments().filter(|argument| root || !general(argument));
-    let shown = own.filter(|argument| !argument.is_hide_set());
-    items.extend(shown.map(|argument| of_argument(path, argument)));
+    for argument in own.filter(|argument| !argument.is_hide_set()) {
+        let aliases = argument.get_visible_aliases().unwrap_or_default().into_iter().map(Some);
+        items.extend(
+            aliases.chain([argument.get_long()]).map(|long| of_argument(path, argument, long)),
+        );
+    }
     for group in command.get_groups().filter(|group| group.is_required_set()) {
         let name = format!("{path} needs {}", group.get_id());
         items.push(Item::new(name).burdening(path));

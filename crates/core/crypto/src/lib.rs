@@ -37,6 +37,7 @@
 //! | `0x93` | key material for another cluster | `transfer` |
 //! | `0x94` | not used any more, and never stored | – |
 //! | `0x95` | root key as stored for an unsealer | `unsealer` |
+//! | `0x96` | root key handed to another node | `handover` |
 //! | `0xa1` | wrapping key for an import, plaintext of its row | crate `model`, `rows/import` |
 //! | `0xb1` | import token | crate `model`, `import/token` |
 //! | `0xc1` | bytes of a KMIP object, plaintext of their row | crate `model`, `rows/kmip` |

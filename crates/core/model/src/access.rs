@@ -12,6 +12,7 @@ pub(crate) mod certificates;
 pub(crate) mod creation;
 pub(crate) mod entities;
 pub(crate) mod groups;
+pub(crate) mod held_back;
 pub(crate) mod iam;
 pub(crate) mod identity_providers;
 pub(crate) mod listing;

@@ -71,7 +71,8 @@ pub fn encode_with_entries(
 ) -> Result<(EncodedTransaction, JournalOutcome), TransactionTooLarge> {
     let changes = PropertyChanges::of_decision(decision, context.ctx);
     let mut outcome = JournalOutcome::Recorded;
-    if changes.is_empty() {
+    // The journal has what callers change, so the steps of the migration are only audited.
+    if changes.is_empty() || decision.event.operation() == Operation::UpgradeCluster {
         if context.caller.is_some() && is_unchanged(decision) {
             decision.event.parameters.insert("unchanged".to_owned(), "true".to_owned());
             outcome = JournalOutcome::Unchanged;

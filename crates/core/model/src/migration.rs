@@ -12,7 +12,6 @@
 //! A hold ends when an administrator accepts it ([`accept`]), or when nothing needs it any more
 //! ([`release_unneeded_holds`]).
 
-mod holds;
 mod survey;
 
 use std::collections::BTreeSet;
@@ -22,13 +21,9 @@ use strongroom_base::{PrincipalId, Revision, UnixMillis};
 use strongroom_operations::DenialKind;
 use strongroom_store_proto::store::PlainName;
 
-pub(crate) use self::holds::{is_feed_held, require_iam_released};
-pub use self::{
-    holds::{MigrationState, require_provider_released},
-    survey::{
-        HeldChange, HeldChanges, OldSetting, RowScanner, has_unreserved_team, held_changes,
-        settings_that_are_off, token_roles,
-    },
+pub use self::survey::{
+    HeldChange, HeldChanges, OldSetting, RowScanner, has_unreserved_team, held_changes,
+    settings_that_are_off, token_roles,
 };
 use crate::{
     Role, RotatedKeyring,
@@ -43,8 +38,11 @@ use crate::{
     errors::{FieldProblem, Refusal},
     events::{EventDraft, facts},
     rows::{
-        IamPermissions, Principal, PrincipalAttachments, cluster::ClusterInfo, read::ReadError,
-        tables::RowId,
+        IamPermissions, Principal, PrincipalAttachments,
+        cluster::ClusterInfo,
+        migration::{MigrationState, name_hash},
+        read::ReadError,
+        tables::{RowId, RowTable},
     },
 };
 
@@ -188,6 +186,16 @@ pub fn release_unneeded_holds(ctx: &DecisionContext<'_>, held: &HeldChanges) -> 
     writer.put_plain(PlainName::Cluster, ClusterInfo { migration, ..ctx.cluster.clone() }.encode());
     let event = step_event("release").parameter("held_back", &held.changes.len().to_string());
     Some(writer.finish(event))
+}
+
+/// Refuses a sign-in through the identity provider `name` while that is held back.
+///
+/// # Errors
+///
+/// [`Refusal::HeldByMigration`].
+pub fn require_provider_released(ctx: &DecisionContext<'_>, name: &str) -> Result<(), Refusal> {
+    let hash = name_hash(ctx.index, RowTable::IdentityProviders, name);
+    if ctx.cluster.migration.holds_name(&hash) { Err(Refusal::HeldByMigration) } else { Ok(()) }
 }
 
 /// Ends all holds. `code` must be that of the list `held`, so that the administrator accepts only

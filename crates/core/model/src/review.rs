@@ -230,7 +230,7 @@ impl<'a> KeyUserSearch<'a> {
                 KeyReadScope::Only(id) => id,
                 KeyReadScope::All => or_return!(DecisionReader::for_cluster(ctx).resolve_key(key)?),
             };
-        or_return!(crate::migration::require_iam_released(
+        or_return!(crate::access::held_back::require_iam_released(
             &mut DecisionReader::for_cluster(ctx),
             caller
         )?);

@@ -18,6 +18,7 @@ mod import;
 mod journal;
 mod key;
 mod kmip;
+pub(crate) mod migration;
 mod multi_region;
 pub(crate) mod name_index;
 mod names;

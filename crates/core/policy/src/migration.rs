@@ -74,10 +74,16 @@ fn begins_to_allow(statement: &Statement, action: Action) -> bool {
 
 /// Whether a `Deny` that could apply to every request for `action` can now miss some of them.
 fn stops_denying(statement: &Statement, action: Action) -> bool {
-    let was_named = match action.counterparts() {
-        [] => statement.actions.contains(action),
-        counterparts => counterparts.iter().any(|own| statement.actions.contains(*own)),
+    // A `Deny` of one of these also kept its holder from what `action` reveals.
+    let also_needed: &[Action] = match action {
+        Action::IamGetGroup => &[Action::ListUsers],
+        Action::ListKeyUsers => {
+            &[Action::SimulatePrincipalPolicy, Action::ListUsers, Action::ListRoles]
+        }
+        _ => &[],
     };
+    let needed = if action.counterparts().is_empty() { &[action] } else { action.counterparts() };
+    let was_named = needed.iter().chain(also_needed).any(|own| statement.actions.contains(*own));
     let exempts_some = statement.resources.as_ref().is_some_and(|resources| {
         resources.except && resources.list.iter().any(|text| can_match(text, action))
     });

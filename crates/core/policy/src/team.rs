@@ -29,6 +29,9 @@ impl Team {
     pub const ROOT: &str = "/teams/";
     /// The key of the tag that says which team owns a key.
     pub const TAG: &str = "team";
+    /// The tag of a team's policy without which release 0.12.0 does not reserve the team's prefix.
+    /// A team that lacks it halts a rolling upgrade from that release.
+    pub const RESERVED_TAG: &str = "reserves-prefix";
     /// The rule for valid team names, as messages show it.
     pub const FORM: &str = "1 to 32 of a-z 0-9 _, and neither aws nor strongroom";
 

@@ -89,7 +89,9 @@ fn commit_time(event: &Event) -> Timestamp {
 /// Returns whether the event's operation changes nothing, whatever its outcome was.
 fn is_read_only(event: &Event) -> bool {
     Operation::from_name(&event.operation).is_some_and(|operation| {
-        operation.kind() == AuditEventKind::Use
+        // The call is gone, but stored events have it.
+        operation == Operation::GetStrictPermissions
+            || operation.kind() == AuditEventKind::Use
             || operation
                 .call()
                 .is_some_and(|call| matches!(call.effect, CallEffect::Reads | CallEffect::Uses))

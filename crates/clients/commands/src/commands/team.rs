@@ -205,7 +205,7 @@ async fn create_team_policy(team: &Team, session: &CommandSession) -> anyhow::Re
         document: team.initial_policy(partition, account),
         path: Team::ROOT.to_owned(),
         description: format!("Boundary of the team {}, and the rights of its leads", team.name()),
-        tags: Vec::new(),
+        tags: vec![Tag { tag_key: Team::RESERVED_TAG.to_owned(), tag_value: String::new() }],
     };
     session.client.create_policy(request).await?;
     Ok(())

@@ -8,8 +8,9 @@
 
 use data_encoding::BASE64;
 use futures::TryStreamExt as _;
+use http::StatusCode;
 use s3s::{
-    S3ErrorCode, S3Result,
+    S3Result,
     crypto::{Checksum as _, Md5},
 };
 
@@ -42,14 +43,16 @@ pub(super) async fn report_md5_to_rclone(
     }
     let md5 = match find_md5(gateway, call, bucket, object).await {
         Ok(md5) => md5,
-        // rclone retries after these, which costs less than an upload.
+        // The caller can't use the key, or the content is cold.
         Err(error)
-            if matches!(error.code(), S3ErrorCode::ServiceUnavailable | S3ErrorCode::SlowDown) =>
+            if matches!(
+                error.status_code(),
+                Some(StatusCode::BAD_REQUEST | StatusCode::FORBIDDEN)
+            ) =>
         {
-            return Err(error);
+            MD5_OF_NO_FILE
         }
-        // The caller can't use the key, or the content is cold or damaged.
-        Err(_) => MD5_OF_NO_FILE,
+        Err(error) => return Err(error),
     };
     call.set_response_header(RCLONE_MD5_HEADER, &BASE64.encode(&md5));
     Ok(())

@@ -9,13 +9,13 @@ use super::{
     rights::{AccessTarget, CallerPolicies, fixed_role_decides_alone, permit},
 };
 use crate::{
+    access::held_back::{require_allowed_before, require_not_denied_before},
     access::{
         entities::IamEntity,
         rights::{AccessProof, AccessRequest, permit_on_account, require_no_denial},
     },
     decision::{DecisionReader, ReadOutcome, or_return},
     errors::Refusal,
-    migration::require_iam_released,
     rows::{Principal, read::ReadError},
 };
 
@@ -94,7 +94,7 @@ pub(crate) fn permit_iam(
             refusal,
             &format!("it is {action} on {}", resource.arn)
         )));
-        or_return!(require_iam_released(reader, caller)?);
+        or_return!(require_allowed_before(reader, caller, access_request.operation, action)?);
         let only_reads = matches!(action.access_level(), AccessLevel::List | AccessLevel::Read);
         if only_reads || !resource.is_reserved || entity.is_own_access_key(caller, action) {
             return Ok(Ok(proof));
@@ -141,6 +141,7 @@ pub(crate) fn require_no_iam_denial(
                 AccessRequest::new(operation, *action),
                 AccessTarget::Iam(&resource)
             )?);
+            or_return!(require_not_denied_before(reader, caller, operation, *action)?);
         }
     }
     Ok(Ok(()))

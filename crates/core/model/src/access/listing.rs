@@ -160,7 +160,7 @@ impl KeyReadScope {
                 .as_ref()
                 .map_or(AccessTarget::Missing(&deleted), AccessTarget::Key);
             if permit(reader, caller, access_request, target)?.is_ok() {
-                return Ok(crate::migration::require_iam_released(reader, caller)?
+                return Ok(crate::access::held_back::require_iam_released(reader, caller)?
                     .map(|()| Self::Only(id)));
             }
         }

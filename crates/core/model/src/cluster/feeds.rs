@@ -18,6 +18,7 @@ use crate::{
     references::KeyReference,
     rows::{
         AuditFeed, FeedProgress, FeedTarget,
+        migration::name_hash,
         read::{FoundRow, ReadError},
         tables::{RowId, RowTable},
     },
@@ -43,7 +44,8 @@ impl AuditFeedState {
     /// them back.
     #[must_use]
     pub fn blocks_pruning(&self, discards: bool) -> bool {
-        !discards || (!self.is_paused && self.row.progress.problem.is_empty())
+        // A held feed is not tried, so its last problem says nothing about the present.
+        !discards || (!self.is_paused && (self.is_held || self.row.progress.problem.is_empty()))
     }
 }
 
@@ -61,7 +63,11 @@ pub(super) fn read_audit_feeds(
         feeds.extend(row.map(|row| AuditFeedState {
             slot,
             is_paused: row.history != history,
-            is_held: crate::migration::is_feed_held(reader.ctx, &row.target.name),
+            is_held: reader.ctx.cluster.migration.holds_name(&name_hash(
+                reader.ctx.index,
+                RowTable::AuditFeeds,
+                &row.target.name,
+            )),
             row,
         }));
     }

@@ -6,9 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use sha2::{Digest as _, Sha256};
 use strongroom_base::PrincipalId;
-use strongroom_policy::{AccessGain, gains_from_extended_names, gains_from_iam_permissions};
+use strongroom_policy::{AccessGain, Team, gains_from_extended_names, gains_from_iam_permissions};
 
-use super::holds::{MigrationState, name_hash};
 use crate::{
     Role,
     access::teams::is_team_policy,
@@ -16,14 +15,12 @@ use crate::{
         AuditFeed, IamPermissions, IdentityProvider, InlinePolicy, ManagedPolicy, PolicyDetails,
         Principal, RoleTrust, Row, StrictPermissions, TokenRecord,
         cluster::ClusterInfo,
+        migration::{MigrationState, name_hash},
         name_index::NameIndex,
         read::ReadError,
         tables::{RowId, RowTable},
     },
 };
-
-/// The tag with which a team's policy reserved the team's prefix in earlier releases.
-const RESERVED_PREFIX_TAG: &str = "reserves-prefix";
 
 /// Read access to all rows of a state, one table at a time.
 pub trait RowScanner {
@@ -98,7 +95,7 @@ pub fn has_unreserved_team(rows: &impl RowScanner) -> Result<bool, ReadError> {
         unreserved.extend(is_team_policy(&policy.path, &policy.name).then_some(row));
     })?;
     rows.scan(|row, details: &PolicyDetails| {
-        if details.tags.contains_key(RESERVED_PREFIX_TAG) {
+        if details.tags.contains_key(Team::RESERVED_TAG) {
             unreserved.remove(&row);
         }
     })?;

@@ -5,6 +5,7 @@ use strongroom_base::KeyId;
 use strongroom_policy::Action;
 
 use crate::{
+    access::held_back::require_iam_released,
     access::{
         AuthenticatedCaller,
         entities::IamEntity,
@@ -16,7 +17,6 @@ use crate::{
     },
     decision::{DecisionReader, ReadOutcome, or_return},
     decision_context::DecisionContext,
-    migration::require_iam_released,
     references::KeyReference,
     rows::{Principal, read::ReadError},
 };

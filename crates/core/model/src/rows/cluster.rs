@@ -13,7 +13,7 @@ use strongroom_store_proto as format;
 use strongroom_store_proto::{FormatError, store};
 
 use crate::{
-    migration::MigrationState,
+    rows::migration::MigrationState,
     rows::{Principal, PrincipalKind, partition::Partition},
 };
 

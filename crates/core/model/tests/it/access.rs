@@ -180,7 +180,7 @@ fn a_role_that_comes_back_revives_no_token() {
     let mut entropy = world.now.entropy.clone();
     let refused = create_token(&world.now.context(), &by, &request, &mut entropy);
     let refusal = world.commit(refused).map(|_| ()).unwrap_err();
-    assert_eq!(refusal, Refusal::RoleNotAttached { role: Role::User, detached: false });
+    assert_eq!(refusal, Refusal::RoleNotAttached { role: Role::User, detached: true });
 
     // Attached again by a node whose applied index lags far behind.
     let mut behind = world.now.clone();
@@ -228,9 +228,11 @@ fn a_role_given_or_taken_supersedes_what_was_decided_without_it() {
 }
 
 #[test]
-fn giving_twice_and_taking_what_is_not_there_change_nothing() {
+fn giving_twice_and_taking_twice_change_nothing() {
     let (mut world, root) = World::new();
     world.token(&root, "app", Role::User, 0);
+    let by = world.now.login(&root);
+    world.commit(detach_role(&world.now.context(), &by, &name("app"), Role::Auditor)).unwrap();
     let by = world.now.login(&root);
     let before = world.now.all_rows().len();
     let ctx = world.now.context();

@@ -119,6 +119,22 @@ fn a_dormant_allow_has_no_effect_at_any_step_until_an_administrator_accepts_its_
 }
 
 #[test]
+fn a_hold_refuses_nothing_that_was_allowed_before_and_is_allowed_now() {
+    let (mut world, root, _) = with_dormant_allow(9);
+    let reader = world.token(&root, "reader", Role::Policy, 0);
+    world.put(&root, "reads", statement("Allow", "strongroom:ListUsers", ""));
+    world.attach(&root, "reads", &PolicyHolder::Principal(user("reader")));
+    world.raise();
+    world.finish_migration();
+    assert_eq!(world.lists_users(&reader), Ok(()));
+
+    // A dormant `Deny` is not held back.
+    world.put(&root, "denies", statement("Deny", "iam:ListUsers", ""));
+    world.attach(&root, "denies", &PolicyHolder::Principal(user("reader")));
+    assert!(world.lists_users(&reader).unwrap_err().is_denial());
+}
+
+#[test]
 fn a_hold_ends_when_its_document_is_mended_and_never_comes_back() {
     let (mut world, root, app) = with_dormant_allow(9);
     world.raise();

@@ -43,6 +43,8 @@ fn a_statement_is_listed_if_iam_permissions_can_make_it_give_more() {
         ("Deny", r#""Action": "strongroom:DeleteUser""#, NOT_KEY, false),
         ("Deny", r#""Action": "strongroom:DeleteUser""#, TAGGED, true),
         ("Deny", r#""Action": "strongroom:ListEvents""#, NOT_KEY, true),
+        ("Deny", r#""Action": "strongroom:ListUsers""#, ALL, true),
+        ("Deny", r#""Action": "strongroom:SimulatePrincipalPolicy""#, ALL, true),
         ("Deny", r#""NotAction": "iam:DeleteUser""#, ALL, true),
         ("Deny", r#""NotAction": "kms:Decrypt""#, ALL, false),
     ] {

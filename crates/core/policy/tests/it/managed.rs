@@ -45,7 +45,7 @@ fn allows(managed: &BuiltInPolicy, action: Action) -> bool {
 fn a_role_as_a_policy_has_exactly_the_rights_of_the_role() {
     let table = include_str!("../../testdata/roles.txt");
     let rows: Vec<_> = table.lines().filter_map(|line| line.split_once(" | ")).skip(1).collect();
-    assert_eq!(rows.len(), 174);
+    assert_eq!(rows.len(), 173);
     for (role, name) in
         [("administrator", "AdministratorRole"), ("user", "UserRole"), ("auditor", "AuditorRole")]
     {

@@ -103,7 +103,9 @@ fn the_page_says_of_every_change_whether_it_needs_a_second_person() {
             ["Describe", "Get", "KmipGet", "KmipLocate", "List", "Simulate", "Tail", "WhoAmI"];
         let is_change = operation.kind() != AuditEventKind::Use
             && matches!(operation.allowed_callers(), AllowedCallers::Roles { .. })
-            && !reads.iter().any(|start| name.starts_with(start));
+            // Only stored events still have these.
+ && !matches!(operation, Operation::SetIamPermissions | Operation::SetStrictPermissions)
+ && !reads.iter().any(|start| name.starts_with(start));
         let is_in = |table: &str| table.contains(&format!("`{name}`"));
         assert_eq!(is_in(waits), operation.can_need_approval(), "{name}");
         assert!(!is_change || is_in(waits) || is_in(never), "{name}");

@@ -15,7 +15,6 @@ const CRATES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 const MAY_SPELL_NAMES: &[&str] = &[
     "clients/commands/src/reference/",
     "clients/kubernetes/",
-    "core/policy/src/lint/",
     "formats/aws/",
     "io/audit-export/src/cloudtrail.rs",
     "io/unsealer/",

@@ -230,13 +230,8 @@ fn parse_object_access(
         key if key.text().starts_with("s3:") => Ok((key, value)),
         _ => Err(invalid("values", "must have only condition keys of S3")),
     };
-    let mut values: Vec<_> = request.values.into_iter().map(value).collect::<Result<_, _>>()?;
-    // An older gateway does not report the TLS version, but accepts nothing below 1.2.
-    if policy.as_ref().is_some_and(|policy| policy.has_condition_on(Key::S3TlsVersion))
-        && values.iter().all(|(key, _)| *key != Key::S3TlsVersion)
-    {
-        values.push((Key::S3TlsVersion, "1.2".to_owned()));
-    }
+    let values: Vec<_> = request.values.into_iter().map(value).collect::<Result<_, _>>()?;
+
     let uses = request.key_uses.into_iter().map(|key_use| ObjectKeyUse {
         key_id: key_use.key_id,
         blob: key_use.ciphertext_blob,

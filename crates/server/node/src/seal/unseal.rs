@@ -113,7 +113,11 @@ async fn complete_unseal_with_retry(core: &NodeCore, generation: u64) {
         // Nothing is recorded in an outdated cluster, so there the migration comes first.
         let is_outdated = core.lifecycle.secrets().is_some_and(|it| it.cluster.is_outdated());
         if is_outdated {
-            migration::prepare_to_serve(core).await;
+            if records::read_plain_records(&core.replica.state)
+                .is_ok_and(|records| may_stay_unsealed(core, &records))
+            {
+                migration::prepare_to_serve(core).await;
+            }
         } else if record_unseal_once(core, generation).await
             && migration::prepare_to_serve(core).await
         {
@@ -152,18 +156,9 @@ async fn commit_unseal_record(core: &NodeCore) -> Result<bool, RecordsError> {
     if keyring != Some(records.revisions.keyring) {
         return Ok(false);
     }
-    let Some(method) = core.lifecycle.last_unseal_method() else { return Ok(false) };
+    let method = core.lifecycle.last_unseal_method().filter(|_| may_stay_unsealed(core, &records));
+    let Some(method) = method else { return Ok(false) };
     let next = seal_config_after_unseal(&records, &method, core.clock.now());
-    let key_obtained_ms = core.seal.opened_ms.load(Ordering::Acquire);
-    if next.is_unattended_unseal_blocked(&records.cluster)
-        || records.seal.all_sealed_at().is_some_and(|at| at.0 > key_obtained_ms)
-    {
-        tracing::warn!(
-            "the cluster was sealed while this node was being unsealed: it waits for shares"
-        );
-        seal(core);
-        return Ok(false);
-    }
     let unsealed_by = match method {
         UnsealMethod::Shares(_) => None,
         UnsealMethod::Init(_) | UnsealMethod::Unsealer(_) => {
@@ -182,6 +177,22 @@ async fn commit_unseal_record(core: &NodeCore) -> Result<bool, RecordsError> {
     let deadline = std::time::Instant::now() + ATTEMPT_TIMEOUT;
     let outcome = core.commit.ledger.commit(CommitAttempt { transaction, guards, deadline }).await;
     Ok(matches!(outcome, CommitOutcome::Verdict { verdict: TransactionVerdict::Admitted, .. }))
+}
+
+/// Returns whether the cluster's marks let this node keep its secrets, and otherwise seals it.
+fn may_stay_unsealed(core: &NodeCore, records: &PlainRecords) -> bool {
+    let Some(method) = core.lifecycle.last_unseal_method() else { return false };
+    let next = seal_config_after_unseal(records, &method, core.clock.now());
+    let key_obtained_ms = core.seal.opened_ms.load(Ordering::Acquire);
+    let is_marked = next.is_unattended_unseal_blocked(&records.cluster)
+        || records.seal.all_sealed_at().is_some_and(|at| at.0 > key_obtained_ms);
+    if is_marked {
+        tracing::warn!(
+            "the cluster was sealed while this node was being unsealed: it waits for shares"
+        );
+        seal(core);
+    }
+    !is_marked
 }
 
 /// Encodes the audit record of the unsealing, with a body that names the holders or the unsealer.

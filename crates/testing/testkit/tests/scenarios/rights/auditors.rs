@@ -32,9 +32,12 @@ fn both_policies_have_every_action_that_reads_the_cluster_and_none_that_changes_
             ["iam:", "kms:", "strongroom:"].iter().any(|service| action.name().starts_with(service))
         });
         for action in own {
-            // The first creates a wrapping key, and the second is about the auditor's own token.
-            let is_exception =
-                matches!(action, Action::GetParametersForImport | Action::RenewToken);
+            // The first creates a wrapping key, the second is about the auditor's own token, and no
+            // call needs the third.
+            let is_exception = matches!(
+                action,
+                Action::GetParametersForImport | Action::RenewToken | Action::GetStrictPermissions
+            );
             assert_eq!(
                 policy.can_allow(*action),
                 (action.access_level() <= AccessLevel::Read) != is_exception,

@@ -164,6 +164,7 @@ async fn nobody_gains_what_the_list_did_not_name(release: &str) {
     let changed = |call: &str| [&before, &after].map(|calls| calls.iter().any(|it| it == call));
     assert_eq!(changed("allow-0 Policies/GetUser"), [false, true]);
     assert_eq!(changed("allow-2 Policies/GetUser"), [true, true]);
+    assert!(while_held.iter().any(|call| call == "allow-2 Policies/GetUser"));
     assert_eq!(changed("deny-1 Policies/GetUser"), [true, false]);
     assert_eq!(changed("nested sign-in"), [false, true]);
     assert_eq!(changed("not-nested sign-in"), [true, false]);
@@ -202,15 +203,18 @@ async fn nobody_gains_unlisted_access_in_the_last_third_of_the_fixtures() {
 async fn mending_the_documents_ends_the_holds_one_by_one() {
     let Some(site) = old_site("0.8.0").await else { return };
     sign_ins::prepare(&site).await;
-    let reader = site.user("reader", &allow("strongroom:ListUsers")).await.grpc;
-    site.put("dormant", &allow("iam:*")).await.unwrap();
+    let reader = site.user("reader", &allow("iam:ListUsers")).await.grpc;
     site.cluster.upgrade_all_at_once().await.unwrap();
     let list_users = async || reader.call("Policies/ListUsers", json!({})).await;
     refused(list_users().await, "UNSUPPORTED", "strongroom cluster migration");
     let code = text(&site.json("cluster migration")["code"]);
 
-    site.put("dormant", &allow("kms:Sign")).await.unwrap();
-    wait::until("IAM is released", PATIENCE, || async { Ok(list_users().await?) }).await.unwrap();
+    site.put("reader", &allow("strongroom:ListUsers")).await.unwrap();
+    let auditor = site.caller(&site.cluster.tenant().await.unwrap().auditor);
+    let key = json!({ "key_id": site.key(json!({})).await });
+    let list_key_users = || async { Ok(auditor.call("Iam/ListKeyUsers", key.clone()).await?) };
+    wait::until("IAM is released", PATIENCE, list_key_users).await.unwrap();
+    list_users().await.unwrap();
     refused(sign_ins::assume(&site, "ann", "nested").await, "UNSUPPORTED", "held back");
     site.shell().expect_output(&format!("cluster migration --accept {code}"), 1, "current list");
 
