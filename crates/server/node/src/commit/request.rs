@@ -1,11 +1,13 @@
 //! Encodes a request for its audit event, and converts it to JSON for readers (ADR 0071).
 
+mod removed_fields;
+
 use std::sync::LazyLock;
 
 use prost_reflect::{DescriptorPool, DynamicMessage, SerializeOptions};
 use sha2::{Digest as _, Sha256};
 use strongroom_audit::Operation;
-use strongroom_wire::{AuditTextFilter, AuditedRequest, FILE_DESCRIPTOR_SET};
+use strongroom_wire::{AuditTextFilter, AuditedRequest};
 
 use crate::text::hex;
 
@@ -55,15 +57,14 @@ fn omitted_placeholder(digest: &[u8]) -> String {
 /// Converts a recorded request to JSON, or returns `None` if it has no fields. If the request was
 /// too large to store, `digest` is shown instead.
 pub fn to_json(operation: Operation, encoded: &[u8], digest: &[u8]) -> Option<String> {
-    static MESSAGES: LazyLock<DescriptorPool> = LazyLock::new(|| {
-        DescriptorPool::decode(FILE_DESCRIPTOR_SET)
-            .expect("the descriptors were made by our own build")
-    });
+    static MESSAGES: LazyLock<DescriptorPool> = LazyLock::new(removed_fields::all_messages);
     if encoded.is_empty() {
         return (!digest.is_empty())
             .then(|| serde_json::json!({ "request": omitted_placeholder(digest) }).to_string());
     }
-    let name = format!("strongroom.v1.{}Request", strongroom_model::grpc_method_of(operation)?);
+    // A removed call had the name of its operation.
+    let method = strongroom_model::grpc_method_of(operation).unwrap_or(operation.name());
+    let name = format!("strongroom.v1.{method}Request");
     let message = DynamicMessage::decode(MESSAGES.get_message_by_name(&name)?, encoded).ok()?;
     let options =
         SerializeOptions::new().use_proto_field_name(true).stringify_64_bit_integers(false);
@@ -78,6 +79,18 @@ mod tests {
     use strongroom_wire::v1::CreateKeyRequest;
 
     use super::*;
+
+    #[test]
+    fn a_stored_request_keeps_the_fields_that_the_api_no_longer_has() {
+        let json = |operation, stored: &[u8]| to_json(operation, stored, &[]).unwrap();
+        assert_eq!(json(Operation::SetStrictPermissions, b"\x08\x01"), r#"{"enabled":true}"#);
+        assert_eq!(json(Operation::SetIamPermissions, b"\x08\x01"), r#"{"enabled":true}"#);
+        assert_eq!(json(Operation::CreateAuditFeed, b"\x62\x03aws"), r#"{"event_names":"aws"}"#);
+        assert_eq!(
+            json(Operation::PutIdentityProvider, b"\x0a\x02\x48\x00"),
+            r#"{"provider":{"extended_names":false}}"#
+        );
+    }
 
     #[test]
     fn padding_hides_no_policy_and_what_does_not_fit_is_marked() {

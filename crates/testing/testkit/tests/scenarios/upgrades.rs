@@ -110,7 +110,12 @@ mod long_upgrade {
         let shell = CliRunner::new(&cluster, &cluster.init_secrets().administrator_token);
         let shares = crate::continuous_backup::share_flags(&cluster);
         shell.expect_output(&format!("unseal {shares}"), 2, "runs on node 2 and node 3");
-        old.expect_output("health --can-stop", 1, "node 1 is verifying");
+        let monitor = cluster.node(2).monitor_address().unwrap();
+        old.expect_output(
+            &format!("health --can-stop --monitor {monitor}"),
+            1,
+            "node 1 is verifying",
+        );
         let _ = old.run(&["cluster", "transfer-leader", "--node-id", "1"]);
         wait::until("an old node leads", PATIENCE, || async {
             anyhow::ensure!(cluster.leader().await?.id != new_node.id);

@@ -58,7 +58,7 @@ async fn allowed_calls(site: &Site, users: &[(String, Caller)], key: &str) -> Ve
         ("Policies/CreateUser", json!({ "principal_name": "target" })),
         ("Policies/GetPolicy", json!({ "policy_name": "target" })),
         ("Policies/ListUsers", json!({})),
-        ("Iam/ListKeyUsers", json!({ "key_id": key })),
+        ("Iam/ListKeyUsers", json!({ "key_id": key, "actions": ["kms:Decrypt"] })),
         ("Audit/ListEvents", json!({ "filter": { "key_id": key }, "limit": 1 })),
     ];
     let mut allowed = Vec::new();
@@ -122,8 +122,8 @@ async fn store_statements(site: &Site) -> Vec<(String, Caller)> {
 
 /// Returns a session with an inline policy, and one without.
 async fn begin_sessions(site: &Site) -> [Caller; 2] {
-    site.role("shop", &trust("AWS", &arn("user/opener")), &allow("kms:ListKeys")).await;
     let opener = site.user("opener", &allow("sts:AssumeRole")).await.grpc;
+    site.role("shop", &trust("AWS", &arn("user/opener")), &allow("kms:ListKeys")).await;
     let plain = json!({ "role": "shop", "session_name": "one" });
     let limited = with(plain.clone(), "policy", document(&allow(["kms:ListKeys", "iam:*"])));
     let begin =
@@ -211,7 +211,7 @@ async fn mending_the_documents_ends_the_holds_one_by_one() {
 
     site.put("reader", &allow("strongroom:ListUsers")).await.unwrap();
     let auditor = site.caller(&site.cluster.tenant().await.unwrap().auditor);
-    let key = json!({ "key_id": site.key(json!({})).await });
+    let key = json!({ "key_id": site.key(json!({})).await, "actions": ["kms:Decrypt"] });
     let list_key_users = || async { Ok(auditor.call("Iam/ListKeyUsers", key.clone()).await?) };
     wait::until("IAM is released", PATIENCE, list_key_users).await.unwrap();
     list_users().await.unwrap();
