@@ -70,7 +70,7 @@ mod extended {
     mod compromise;
     pub(crate) mod deleted_material;
     mod failover;
-    mod former_holders;
+    pub(crate) mod former_holders;
     mod instructions;
     mod power_cut;
     pub(crate) mod rekey;
@@ -119,4 +119,8 @@ mod long_tampering {
 mod long_time {
     mod clock_ahead;
     mod scheduled_work;
+}
+
+mod long_upgrade {
+    mod former_holders;
 }

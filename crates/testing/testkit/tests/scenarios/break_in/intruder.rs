@@ -153,15 +153,18 @@ mod extended {
         );
         let missing = Operation::ALL.iter().filter(|operation| {
             matches!(operation.allowed_callers(), Asker::Roles { .. })
+                && operation.call().is_some()
                 && operation.side_effects().iter().any(|trace| *trace != SideEffect::Upkeep)
                 && !made.split(' ').any(|name| name == operation.name())
         });
         // The first is recorded as `CreateServiceKey`. Only a node of another region can send the second.
-        // The third always waits for a second person, so the intruder can only ask for it.
+        // The third always waits for a second person, so the intruder can only ask for it. The
+        // fourth changes only a cluster that was migrated.
         let expected = [
             Operation::GetServiceKey,
             Operation::SynchronizeMultiRegionKey,
             Operation::SetApprovalRule,
+            Operation::AcceptMigration,
         ];
         assert_eq!(Vec::from_iter(missing.copied()), expected);
         stage.finish().await;

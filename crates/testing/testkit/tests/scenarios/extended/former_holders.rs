@@ -1,6 +1,6 @@
 //! Once a rekey is finished, the earlier shares open nothing new.
 
-pub(super) mod thief;
+pub(crate) mod thief;
 
 use std::time::{Duration, Instant};
 
@@ -31,18 +31,18 @@ async fn is_accepted_by(node: &Node, session: &str) -> bool {
 
 impl Site {
     /// Creates a key, and returns the id of its material.
-    fn new_material(&self) -> String {
+    pub(crate) fn new_material(&self) -> String {
         let key = self.json("key create")["key_metadata"].take();
         key["current_key_material_id"].as_str().unwrap().to_owned()
     }
 
-    fn steal_new_backup(&self, name: &str) -> Loot {
+    pub(crate) fn steal_new_backup(&self, name: &str) -> Loot {
         self.shell().expect_output(&format!("backup create {name}"), 0, "");
         Loot::of(&self.path(name))
     }
 
     /// Starts a session of a new user that lasts as long as any can, and returns its token.
-    async fn longest_session(&self, user: &str) -> String {
+    pub(crate) async fn longest_session(&self, user: &str) -> String {
         let key = create_access_key(&self.administrator(), user, GatewayProcess::ALL_RIGHTS).await;
         let (id, secret) = key.unwrap();
         let request = json!({ "duration_seconds": SESSION_SECONDS });
@@ -52,7 +52,7 @@ impl Site {
     }
 
     /// Whether the running nodes accept a session. They must agree.
-    async fn accepts(&self, session: &str) -> bool {
+    pub(crate) async fn accepts(&self, session: &str) -> bool {
         let mut verdicts = Vec::new();
         for node in self.cluster.running() {
             verdicts.push(is_accepted_by(&node, session).await);
@@ -70,7 +70,7 @@ impl Site {
     }
 
     /// Waits until the first node reports this about the last rekey.
-    async fn rekey_comes_to(&self, field: &str, value: Value) {
+    pub(crate) async fn rekey_comes_to(&self, field: &str, value: Value) {
         let waited = wait::until(field, PATIENCE, || async {
             let status = self.administrator().call("Cluster/NodeStatus", json!({})).await?;
             anyhow::ensure!(status["rekey"][field] == value, "{}", status["rekey"]);
@@ -80,7 +80,7 @@ impl Site {
     }
 
     /// Copies the data directory of each running node, as it is at this moment.
-    fn steal_disks(&self) -> Vec<Loot> {
+    pub(crate) fn steal_disks(&self) -> Vec<Loot> {
         let nodes = self.cluster.running();
         nodes.iter().for_each(|node| node.pause().unwrap());
         let disks = nodes.iter().map(|node| Loot::of(node.data_dir())).collect();
@@ -192,48 +192,4 @@ async fn the_earlier_shares_open_only_earlier_backups_and_forge_no_session() {
     assert!(evidence::all_events(&site.administrator()).await.unwrap().starts_with(&events));
     site.shell().expect_output(&old_drill, 0, "Everything opens");
     site.finish().await;
-}
-
-mod long_upgrade {
-    use super::*;
-
-    /// The previous release rekeys as 0.11.0 did while the cluster has that version, so this also shows
-    /// that the thief's attacks work.
-    #[tokio::test(flavor = "multi_thread")]
-    async fn the_migration_locks_out_the_shares_that_an_old_rekey_replaced() {
-        let Some(earlier) = crate::upgrades::earlier_program() else { return };
-        let builder = Cluster::builder("former-holders-upgrade").fixed_ports().program(earlier);
-        let site =
-            Site { cluster: builder.serving_fixture("0.11.0", &[1, 2]).await.unwrap(), props: () };
-        let old_shares = site.cluster.init_secrets().threshold_shares().to_vec();
-        rekey(&site.cluster, 3, 2).await;
-        site.cluster.node(1).wait_warning("keyring", true).await.unwrap();
-        let exposed_material = site.new_material();
-        let session = site.longest_session("late-user").await;
-        site.shell().expect_output(
-            "backup create mixed.srb",
-            0,
-            "shares from before the last rekey may open it",
-        );
-        site.shell().expect_output(
-            "backup verify mixed.srb",
-            0,
-            "shares from before the last rekey may open it",
-        );
-
-        let mut thief = Thief::with_shares(&old_shares);
-        assert!(thief.open_material(&site.steal_disks()[0]).contains(&exposed_material));
-        assert!(site.accepts(&thief.forge_session(&session).unwrap()).await);
-
-        site.cluster.upgrade_all_at_once().await.unwrap();
-        site.cluster.node(1).wait_warning("keyring", false).await.unwrap();
-        site.new_material();
-        assert!(site.accepts(&session).await, "a session ended early");
-        assert_eq!(thief.forge_session(&site.longest_session("later-user").await), None);
-        site.rekey_comes_to("unerased_node_ids", json!([])).await;
-        for loot in site.steal_disks().iter().chain([&site.steal_new_backup("later.srb")]) {
-            assert_eq!((thief.open_keyrings(loot), thief.open_material(loot).len()), (0, 0));
-        }
-        site.finish().await;
-    }
 }

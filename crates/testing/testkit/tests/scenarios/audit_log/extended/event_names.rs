@@ -94,7 +94,7 @@ async fn a_feed_with_the_old_names_pauses_until_two_people_have_accepted_the_new
 
     wait_for_aws_names(folder.path()).await;
     shell.expect_output(accept, 0, "Nothing is held back");
-    shell.expect_output("changes --since 1h", 3, "held back by the migration");
+    shell.expect_output("changes --since 1h", 0, "held back by the migration");
     site.cluster.node(3).wait_warning("migration", false).await.unwrap();
     site.finish().await;
 }

@@ -201,7 +201,6 @@ impl Changes {
             | Op::TagPolicy
             | Op::DeletePolicyVersion => return None,
             Op::RevokeCertificate | Op::ReinstateCertificate => return None,
-
             Op::SetApprovalRule | Op::ApproveChange | Op::RejectChange => return None,
             Op::PutIdentityProvider
             | Op::CreateIdentityProvider

@@ -45,7 +45,7 @@ async fn a_file_for_a_team_does_the_same_whoever_applies_it() {
         ("users.shop-web.policies = ['bank-app']", "outside the team"),
         ("aliases.'shop/theirs' = 'bank/first'", "lacks the team's tag"),
         ("keys.'shop/first'.tags.Team = 'bank'", "team=shop"),
-        ("cluster.approval.required = false", "can't have"),
+        ("cluster.second_person = false", "can't have"),
     ] {
         site.write("beyond.toml", beyond);
         shell.expect_output("apply beyond.toml --team shop", 1, words);
