@@ -10,7 +10,7 @@ use strongroom_fuzz::Random;
 use self::changes::{ACTIONS, Changes, KEY_ALIASES, ROLES, USERS};
 use super::{super::*, when};
 
-const SEED: u64 = 1;
+const SEED: u64 = 2;
 const ROUNDS: usize = 24;
 /// The number of changes that stay in each round, and of those that are undone.
 const CHANGES: usize = 12;
