@@ -1,6 +1,6 @@
 //! Takes a cluster that an earlier release wrote to the newest cluster version (ADR 0113).
 //!
-//! A node that has its secrets calls [`prepare_to_serve`] until that succeeds. There are three
+//! A node that has its secrets calls `prepare_to_serve` until that succeeds. There are three
 //! cases:
 //!
 //! - **A rolling upgrade.** The cluster has the previous version, and all of that release's settings

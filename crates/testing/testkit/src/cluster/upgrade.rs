@@ -68,6 +68,8 @@ impl Cluster {
             node.use_program(server_binary()?);
             node.start().await?;
         }
+        // A node that missed a rekey knows the new shares only once it has caught up.
+        self.wait_caught_up().await?;
         self.unseal_all().await?;
         self.wait_newest_version().await
     }
