@@ -110,8 +110,6 @@ pub struct StoreConfig {
     pub ca: Option<PathBuf>,
     /// Whether credentials may come from the environment, and from the cloud's metadata service.
     pub instance_credentials: bool,
-    /// Whether the gateway initialises a new object store if it finds none.
-    pub create: bool,
     /// Whether this is the only process that writes to the remote object store, which then needs no
     /// conditional writes.
     pub only_gateway: bool,
@@ -133,7 +131,6 @@ impl Default for StoreConfig {
             options: BTreeMap::new(),
             ca: None,
             instance_credentials: false,
-            create: true,
             only_gateway: false,
             keep_replaced_hours: 24,
             storage_classes: false,

@@ -47,4 +47,4 @@ pub use maintenance::{
     BucketRewrapReport, GatewayMaintenance, StoreCheckFinding, StoreCheckReport, SweepOptions,
     SweepReport,
 };
-pub use server::{GatewayServer, check, run_blocking};
+pub use server::{GatewayServer, check, init_store, run_blocking};

@@ -70,15 +70,7 @@ impl GatewayMaintenance {
     /// Fails like [`Self::open_read_only`], and also if the directory belongs to another system
     /// user, because the gateway could not use the files that this one writes.
     pub async fn open(config: Config) -> anyhow::Result<Self> {
-        if let Some(path) = &config.store.directory
-            && let Ok(found) = path.join("locks").metadata().or_else(|_| path.metadata())
-        {
-            let owner = found.uid();
-            ensure!(
-                owner == rustix::process::geteuid().as_raw(),
-                "the store belongs to the user with id {owner}: run this command with `sudo -u '#{owner}'`"
-            );
-        }
+        require_own_directory(&config)?;
         let S3Gateway { config, client, .. } = Self::open_read_only(config).await?.0;
         let store = BackingStore::adopt(&config.store).await.context("can't use the store")?;
         Ok(Self(S3Gateway::new(config, client, store)))
@@ -110,4 +102,18 @@ impl GatewayMaintenance {
         ensure!(exists, "there is no bucket named {bucket:?}");
         Ok(())
     }
+}
+
+/// Fails if the store is a directory that belongs to another system user.
+pub(crate) fn require_own_directory(config: &Config) -> anyhow::Result<()> {
+    if let Some(path) = &config.store.directory
+        && let Ok(found) = path.join("locks").metadata().or_else(|_| path.metadata())
+    {
+        let owner = found.uid();
+        ensure!(
+            owner == rustix::process::geteuid().as_raw(),
+            "the store belongs to the user with id {owner}: run this command with `sudo -u '#{owner}'`"
+        );
+    }
+    Ok(())
 }

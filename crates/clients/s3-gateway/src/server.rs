@@ -13,6 +13,7 @@ use crate::{
     entry::S3RequestDispatcher,
     gateway::{self, S3Gateway},
     listener::S3Listener,
+    maintenance,
     monitor::{self, GatewayMetrics},
     store::BackingStore,
 };
@@ -53,22 +54,34 @@ pub fn run_blocking(config: Config) -> anyhow::Result<()> {
     ended
 }
 
-/// Checks what would prevent a gateway from starting: the files that `config` names, and whether a
-/// remote object store responds and supports conditional writes. Writes nothing, unless the store
-/// ignores conditions.
+/// Creates the gateway's object store, unless it exists. Returns whether it is new. The cluster does
+/// not need to be running.
+///
+/// # Errors
+///
+/// Fails if the store can't be written, or if root would put files into another user's directory.
+pub async fn init_store(config: &Config) -> anyhow::Result<bool> {
+    // Other users may have a directory of root's that they can write, such as a mounted volume.
+    if rustix::process::geteuid().is_root() {
+        maintenance::require_own_directory(config)?;
+    }
+    BackingStore::create(&config.store).await.context("can't create the store")
+}
+
+/// Checks what would prevent a gateway from starting: the files that `config` names, and whether its
+/// object store exists and supports conditional writes. Writes nothing, unless the store ignores
+/// conditions.
 pub async fn check(config: &Config) -> anyhow::Result<()> {
     if let Some(problem) = config.log.log_settings().level_problem {
         bail!("log.level {problem}");
     }
     load_certificate(config)?;
     gateway::cluster_client(config)?;
-    if config.store.url.is_some() {
-        let tried = async {
-            BackingStore::open(&config.store).await?.probe_conditional_writes(&config.store).await
-        };
-        tried.await.context("can't use the store")?;
-    }
-    Ok(())
+    let tried = async {
+        let mut store = BackingStore::open_existing(&config.store).await?;
+        store.probe_conditional_writes(&config.store).await
+    };
+    tried.await.context("can't use the store")
 }
 
 /// Loads the TLS certificate and private key that the gateway presents to S3 clients.

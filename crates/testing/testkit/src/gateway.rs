@@ -44,9 +44,24 @@ impl GatewayProcess {
         Ok(token)
     }
 
-    /// Starts gateway `id`, and waits until it is ready. `settings` is put at the top of its
-    /// configuration file.
+    /// Creates the store of gateway `id` unless it exists, starts the gateway, and waits until it is
+    /// ready. `settings` is put at the top of its configuration file.
     pub async fn start(
+        cluster: &Cluster,
+        id: u64,
+        token: &str,
+        settings: &str,
+    ) -> anyhow::Result<Self> {
+        let gateway = Self::configure(cluster, id, token, settings)?;
+        let mut init = tokio::process::Command::new(server_binary()?);
+        let done = init.args(["s3", "init", "--config"]).arg(gateway.config()).output().await?;
+        ensure!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
+        gateway.restart().await?;
+        Ok(gateway)
+    }
+
+    /// Writes the files of gateway `id`, without creating its store or starting it.
+    pub fn configure(
         cluster: &Cluster,
         id: u64,
         token: &str,
@@ -68,7 +83,6 @@ impl GatewayProcess {
         );
         let gateway = Self { folder, ca, client, monitor, process: Mutex::default() };
         fs::write(gateway.config(), config)?;
-        gateway.restart().await?;
         Ok(gateway)
     }
 

@@ -47,6 +47,11 @@ impl S3Args {
 
 #[derive(Subcommand)]
 pub enum S3Command {
+    /// Create a new, empty store; a gateway does not start without one
+    #[command(after_help = "\
+Run this once, as the system user of the gateway. It does not change a store that exists. Don't
+run it at each start: a gateway whose disk is missing would then serve an empty store.")]
+    Init,
     /// Rewrap data keys and records under the current key versions
     #[command(after_help = "\
 This command uses your own credentials, and does not read the content of objects.")]

@@ -13,29 +13,49 @@ use crate::{config::StoreConfig, errors, layout};
 /// The content of the file that identifies an object store as an S3 gateway's.
 const MARKER_TEXT: &str = "This is the store of a Strongroom S3 gateway.\n";
 
+/// The error for a location that has no store. Only a person knows whether it should have one.
+const NO_STORE_MESSAGE: &str = "there is none. If it has had objects, mount its disk, or correct store.directory or \
+    store.url. To create a new, empty store, run `strongroom s3 init` with the same configuration";
+
 impl BackingStore {
-    /// Opens an object store for a gateway. Initialises a new store if the configuration allows it,
-    /// and adds the marker file if it is missing.
-    pub(crate) async fn adopt(config: &StoreConfig) -> anyhow::Result<Self> {
-        /// The error text for an S3 gateway that finds no store and may not create one.
-        const NO_STORE_MESSAGE: &str =
-            "there is none, and store.create is false: is its disk mounted?";
+    /// Creates an empty object store, unless there is one. Returns whether it is new.
+    pub(crate) async fn create(config: &StoreConfig) -> anyhow::Result<bool> {
         if let Some(path) = &config.directory {
-            let is_present =
-                [layout::MARKER_FILE, layout::BUCKETS].iter().any(|it| path.join(it).exists());
-            ensure!(config.create || is_present, "{}: {NO_STORE_MESSAGE}", path.display());
             directory::create_store_directory(path).with_context(|| path.display().to_string())?;
         }
-        let mut store = Self::open(config).await?;
-        if !store.is_marked().await.map_err(errors::to_operator_error)? {
-            let has_buckets = store.has_buckets().await.map_err(errors::to_operator_error)?;
-            ensure!(config.create || has_buckets, NO_STORE_MESSAGE);
-            match store.write_marker().await {
-                // An existing store may be full or read-only, and works without the marker.
-                Err(_) if has_buckets => {}
-                marked => marked.map_err(errors::to_operator_error)?,
-            }
-            tracing::info!(is_new = !has_buckets, "adopted the store");
+        let store = Self::open(config).await?;
+        let is_new = !store.is_present().await.map_err(errors::to_operator_error)?;
+        if is_new {
+            store.write_marker().await.map_err(errors::to_operator_error)?;
+        }
+        Ok(is_new)
+    }
+
+    /// Opens an object store that was created before. Writes nothing.
+    pub(crate) async fn open_existing(config: &StoreConfig) -> anyhow::Result<Self> {
+        let location = config.directory.as_ref().map(|path| format!("{}: ", path.display()));
+        let location = location.unwrap_or_default();
+        let is_missing =
+            config.directory.as_ref().is_some_and(|path| matches!(path.try_exists(), Ok(false)));
+        ensure!(!is_missing, "{location}{NO_STORE_MESSAGE}");
+        let store = Self::open(config).await?;
+        let is_present = store.is_present().await.map_err(errors::to_operator_error)?;
+        ensure!(is_present, "{location}{NO_STORE_MESSAGE}");
+        Ok(store)
+    }
+
+    /// Opens an existing object store for a gateway, and adds the marker file and the lock files if
+    /// they are missing.
+    pub(crate) async fn adopt(config: &StoreConfig) -> anyhow::Result<Self> {
+        let mut store = Self::open_existing(config).await?;
+        if let Some(path) = &config.directory {
+            directory::create_store_directory(path).with_context(|| path.display().to_string())?;
+        }
+        // A store with buckets may be full or read-only, and works without the marker.
+        if !store.is_marked().await.map_err(errors::to_operator_error)?
+            && store.write_marker().await.is_ok()
+        {
+            tracing::info!("adopted the store");
         }
         store.probe_conditional_writes(config).await?;
         Ok(store)
@@ -51,10 +71,14 @@ impl BackingStore {
         Ok(self.paths(layout::BUCKETS.to_owned()).next().await?.is_some())
     }
 
+    /// Returns whether there is a store. One from an early release has buckets, but no marker file.
+    async fn is_present(&self) -> S3Result<bool> {
+        Ok(self.is_marked().await? || self.has_buckets().await?)
+    }
+
     /// Fails if the object store has vanished, that is, has neither its marker file nor a bucket.
     pub(crate) async fn require_present(&self) -> S3Result<()> {
-        let is_present = self.is_marked().await? || self.has_buckets().await?;
-        if is_present { Ok(()) } else { Err(errors::store_vanished()) }
+        if self.is_present().await? { Ok(()) } else { Err(errors::store_vanished()) }
     }
 
     /// Writes the file that identifies the object store as an S3 gateway's.
@@ -123,4 +147,29 @@ impl BackingStore {
 fn is_not_implemented(error: &Error) -> bool {
     matches!(error, Error::NotImplemented { .. } | Error::NotSupported { .. })
         || error.to_string().contains("501 Not Implemented")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_store_is_served_only_after_it_was_created() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("store");
+        let config = StoreConfig { directory: Some(path.clone()), ..StoreConfig::default() };
+        let refusal = async || BackingStore::adopt(&config).await.err().unwrap().to_string();
+        assert!(refusal().await.contains("`strongroom s3 init`") && !path.exists());
+
+        // As if its disk were not mounted.
+        fs::create_dir(&path).unwrap();
+        assert!(refusal().await.contains("`strongroom s3 init`"));
+        assert_eq!(fs::read_dir(&path).unwrap().count(), 0);
+
+        assert!(BackingStore::create(&config).await.unwrap());
+        assert!(!BackingStore::create(&config).await.unwrap());
+        BackingStore::adopt(&config).await.unwrap();
+    }
 }

@@ -36,6 +36,12 @@ pub(crate) fn run_s3_command(
         None => strongroom_s3::run_blocking(config)
             .context("the gateway can't start")
             .map(|()| EXIT_SUCCESS),
+        Some(S3Command::Init) => without_session(async {
+            let created = strongroom_s3::init_store(&config).await?;
+            let text =
+                if created { "Created an empty store." } else { "The store exists already." };
+            print_s3_result(output, &json!({ "created": created }), text)
+        }),
         Some(S3Command::Rewrap { bucket, key_id }) => {
             with_session(global, environment, |session| run_rewrap(config, bucket, key_id, session))
         }

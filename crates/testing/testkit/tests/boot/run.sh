@@ -80,6 +80,8 @@ prepare_host() {
     cp cluster/tls/node-1-key.pem $gateway/s3-key.pem
     sed -i "s/^nodes = .*/nodes = [\"$HOST:$port\"]/" $gateway/strongroom-s3.toml
     inside sh -c 'chown :strongroom-s3 /etc/strongroom-s3/* && chmod 0640 /etc/strongroom-s3/*'
+    inside install -d -o strongroom-s3 -g strongroom-s3 -m 0700 /var/lib/strongroom-s3
+    inside runuser -u strongroom-s3 -- strongroom s3 init --config /etc/strongroom-s3/strongroom-s3.toml
 
     echo "root UUID=$ROOT_UUID none luks,initramfs,keyscript=strongroom" >root/etc/crypttab
     echo "data UUID=$DATA_UUID /run/strongroom-host/luks.sock luks,_netdev,headless" >>root/etc/crypttab

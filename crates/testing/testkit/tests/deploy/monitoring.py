@@ -108,6 +108,7 @@ tls = {{ {tls} }}
 store.directory = "{here}/objects"
 """)
 start("front", "strongroom front --config strongroom/front.toml")
+sh("strongroom s3 init --config strongroom/s3.toml")
 start("gateway", "strongroom s3 --config strongroom/s3.toml")
 targets = [("strongroom-front", "127.0.0.1:7502", "/metrics"), ("strongroom-s3", "127.0.0.1:7482", "/metrics")]
 targets += [(it, "127.0.0.1:9100", f"/{it}") for it in ("impostor", "watch")]

@@ -23,6 +23,7 @@ OWNER = {"Statement": {"Effect": "Allow", "Action": ["s3:CreateBucket", "s3:PutE
 
 
 def start_gateway():
+    sh("strongroom s3 init --config gateway.toml")
     gateway = start("gateway", "strongroom s3 --config gateway.toml")
     until("the gateway is ready", lambda: sh("curl --silent --fail http://127.0.0.1:7482/readyz"))
     return gateway

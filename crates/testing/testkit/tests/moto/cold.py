@@ -230,6 +230,7 @@ def a_remembered_restore_of_many_parts_ends_before_the_first_byte():
 
 
 store.create_bucket(Bucket="store")
+subprocess.run([*program(in_moto("store")), "init"], check=True)
 KEY = kms.create_key()["KeyMetadata"]["KeyId"]
 with gateway([*in_moto("store"), "storage_classes=true"]):
     only_bodies_go_cold()

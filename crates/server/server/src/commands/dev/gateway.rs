@@ -66,6 +66,7 @@ pub(super) async fn start_dev_gateway(
         overrides: Vec::new(),
     })?;
     let config = Config { is_emulated: home.is_emulated, ..config };
+    strongroom_s3::init_store(&config).await.context("the S3 gateway can't start")?;
     let server = GatewayServer::start(config).await.context("the S3 gateway can't start")?;
     Ok(format!("https://{}", server.address()))
 }

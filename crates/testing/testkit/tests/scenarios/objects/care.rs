@@ -104,13 +104,16 @@ mod extended {
         }
         refused(site.gateway.fetch("/readyz").await, "503");
         site.gateway.kill();
-        site.says("--set store.create=false", 1, "is its disk mounted?");
+        for start in ["--set log.level=info", "--check-config"] {
+            site.says(start, 1, "mount its disk");
+        }
 
         // A store of an earlier release has no mark.
         fs::remove_file(away.join("strongroom-s3-store")).unwrap();
         fs::rename(away, &store).unwrap();
         site.gateway.restart().await.unwrap();
         assert!(store.join("strongroom-s3-store").exists());
+        site.says("init", 0, "exists already");
         site.says("check", 0, "1 objects");
         site.finish_with_gateway().await;
     }
