@@ -13,6 +13,7 @@ use crate::{
     expiry, failure,
     files::{self, read_pem},
     global_args::GlobalArgs,
+    mistakes::LikelyMistake,
     output::{Output, printable},
     settings::{ConnectionSettings, TokenSource},
 };
@@ -182,12 +183,22 @@ fn no_cluster_error(environment: &Environment) -> anyhow::Error {
             names.join(", ")
         );
     }
-    anyhow::anyhow!(crate::mistakes::LikelyMistake {
-        what: "this shell has no settings for a cluster",
-        next: "for a trial, run `strongroom dev`, and paste the variables that it prints. For an existing \
-               cluster, give --address and --ca, or set STRONGROOM_CLIENT_CONFIG to its client.toml",
-    })
+    anyhow::anyhow!(NO_CLUSTER)
 }
+
+/// The error for a user who has not configured any cluster.
+pub(crate) const NO_CLUSTER: LikelyMistake = LikelyMistake {
+    what: "this shell has no settings for a cluster",
+    next: "for a trial, run `strongroom dev`, and paste the variables that it prints. For an existing \
+           cluster, give --address and --ca, or set STRONGROOM_CLIENT_CONFIG to its client.toml",
+};
+
+/// The same error for a holder who enters a share.
+pub(crate) const NO_CLUSTER_FOR_SHARE: LikelyMistake = LikelyMistake {
+    what: "this shell has no settings for a cluster, and no complete holder's file is given",
+    next: "if you gave a holder's file, it is damaged: use another copy. With any other share, give \
+           --address and --ca, or set STRONGROOM_CLIENT_CONFIG to the cluster's client.toml",
+};
 
 /// Adds the path of the certificate or key file that a configuration error is about.
 fn add_file_to_error(error: ConfigError, settings: &ConnectionSettings) -> anyhow::Error {

@@ -13,7 +13,7 @@ use crate::{
         k8s_kms, key, key_agreement, kmip, lock_out, login, luks, policy, rekey, role, seal, share,
         sign, ssh, status, team, tls, token, unseal, unsealer, user,
     },
-    connect::{with_session, without_session},
+    connect::{NO_CLUSTER, NO_CLUSTER_FOR_SHARE, with_session, without_session},
     environment::Environment,
     output::Output,
     settings,
@@ -23,25 +23,41 @@ use crate::{
 /// destination in their file without being asked.
 fn shares_for_cluster(command: &Command) -> Option<(&crate::shares::ShareInputArgs, bool)> {
     match command {
-        Command::Unseal(args) => Some((&args.files, args.yes)),
+        Command::Unseal(args) if !args.reset => Some((&args.files, args.yes)),
         Command::Share(share::ShareCommand::Verify(args)) if !args.offline => {
             Some((&args.files, args.yes))
         }
         Command::EmergencyAccess(emergency_access::EmergencyAccessCommand::Share(args)) => {
-            Some((&args.files, false))
+            args.consent.reads_share().then_some((&args.files, false))
         }
-        Command::Rekey(rekey::RekeyCommand::Share(args)) => Some((&args.files, false)),
+        Command::Rekey(rekey::RekeyCommand::Share(args)) => {
+            args.consent.reads_share().then_some((&args.files, false))
+        }
         Command::Unsealer(unsealer::UnsealerCommand::Share(args))
         | Command::Maintenance(unsealer::MaintenanceCommand::Share(args)) => {
-            Some((&args.files, false))
+            args.consent.reads_share().then_some((&args.files, false))
         }
         _ => None,
     }
 }
 
 /// Runs the command, and returns its exit code.
-#[expect(clippy::too_many_lines, reason = "a list")]
 pub(crate) fn run(
+    cli: Cli,
+    version: &str,
+    environment: &Environment,
+    run_server: ServerCommandRunner,
+) -> anyhow::Result<u8> {
+    let is_for_holder = shares_for_cluster(&cli.command).is_some();
+    run_command(cli, version, environment, run_server).map_err(|error| {
+        // A holder has a cluster already, so the usual advice to start one would mislead.
+        let lacks_cluster = error.downcast_ref() == Some(&NO_CLUSTER);
+        if is_for_holder && lacks_cluster { anyhow::anyhow!(NO_CLUSTER_FOR_SHARE) } else { error }
+    })
+}
+
+#[expect(clippy::too_many_lines, reason = "a list")]
+fn run_command(
     cli: Cli,
     version: &str,
     environment: &Environment,

@@ -2,6 +2,7 @@
 //! they agree to.
 
 pub(crate) mod holder_file;
+pub(crate) mod share_file;
 
 use std::{
     fs::File,
@@ -20,7 +21,7 @@ use strongroom_files::text;
 use strongroom_operations::Reason;
 use zeroize::Zeroizing;
 
-use self::holder_file::HolderFile;
+use self::share_file::ShareFile;
 use crate::{files, output::printable};
 
 /// The maximum size of a share file, which allows for an age file with many recipients.
@@ -31,12 +32,19 @@ pub(crate) struct ShareInputArgs {
     /// File with one share, or a holder's file; - is standard input. May be repeated
     #[arg(long, value_name = "FILE")]
     pub(crate) share_file: Vec<PathBuf>,
-    /// File with the age secret key that decrypts an encrypted share. May be repeated
+    /// Identity file of age that decrypts an encrypted share. One for a hardware token, or with a
+    /// passphrase, needs the program `age`. May be repeated
     #[arg(long, value_name = "FILE")]
     pub(crate) identity: Vec<PathBuf>,
-    /// The content of the identities. A pipe can be read only once.
     #[arg(skip)]
-    read_identities: Box<OnceLock<Vec<Zeroizing<String>>>>,
+    cache: Box<ShareInputCache>,
+}
+
+/// What was read so far. A pipe can be read only once, and a hardware token should ask only once.
+#[derive(Default)]
+struct ShareInputCache {
+    files: OnceLock<Vec<ShareFile>>,
+    shares: OnceLock<Vec<Zeroizing<String>>>,
 }
 
 impl ShareInputArgs {
@@ -46,22 +54,21 @@ impl ShareInputArgs {
         self.share_file.is_empty() && io::stdin().is_terminal()
     }
 
-    fn identities(&self) -> anyhow::Result<&[Zeroizing<String>]> {
-        if let Some(all) = self.read_identities.get() {
-            return Ok(all);
+    /// Returns the given files, or else standard input. Returns none if the share is typed.
+    pub(crate) fn files(&self) -> anyhow::Result<&[ShareFile]> {
+        if self.is_typed_at_prompt() {
+            return Ok(&[]);
         }
-        let all = self.identity.iter().map(|path| files::read_secret_text(path));
-        let all = all.collect::<Result<_, _>>()?;
-        Ok(self.read_identities.get_or_init(|| all))
+        if let Some(files) = self.cache.files.get() {
+            return Ok(files);
+        }
+        let standard_input = [PathBuf::from("-")];
+        let paths = if self.share_file.is_empty() { &standard_input[..] } else { &self.share_file };
+        let files = paths.iter().map(|path| ShareFile::read(path)).collect::<Result<_, _>>()?;
+        Ok(self.cache.files.get_or_init(|| files))
     }
 
-    /// Reads the share in one of the given files.
-    fn read_one(&self, path: &Path) -> anyhow::Result<Zeroizing<String>> {
-        read_share_file(path, self.identities()?, &mut false)
-    }
-
-    /// Reads the shares from the given files, or else from a prompt without echo, or else from
-    /// standard input.
+    /// Reads the share of each of [`Self::files`], or else one from a prompt without echo.
     pub(crate) fn read(&self) -> anyhow::Result<Vec<Zeroizing<String>>> {
         if self.is_typed_at_prompt() {
             ensure!(self.identity.is_empty(), "--identity needs --share-file");
@@ -73,58 +80,19 @@ impl ShareInputArgs {
                 &files::secret_text(typed.as_bytes()).context("no share was given")?,
             )]);
         }
-        let identities = self.identities()?;
-        let (standard, mut is_encrypted) = ([PathBuf::from("-")], false);
-        let paths = if self.share_file.is_empty() { &standard[..] } else { &self.share_file };
-        let shares = paths
-            .iter()
-            .map(|path| read_share_file(path, identities, &mut is_encrypted))
-            .collect::<Result<_, _>>()?;
+        if let Some(shares) = self.cache.shares.get() {
+            return Ok(shares.clone());
+        }
+        let identities = self.identity.iter().map(|path| files::read_secret(path));
+        let identities = identities.collect::<Result<Vec<_>, _>>()?;
+        let files = self.files()?;
+        let shares = files.iter().map(|file| file.share(&identities)).collect::<Result<_, _>>()?;
         ensure!(
-            is_encrypted || identities.is_empty(),
+            identities.is_empty() || files.iter().any(ShareFile::is_encrypted),
             "--identity is given, but no share is encrypted"
         );
-        Ok(shares)
+        Ok(self.cache.shares.get_or_init(|| shares).clone())
     }
-}
-
-/// Reads one share of the root key from a file or standard input. If it is encrypted with age,
-/// tries each of the `identities`.
-fn read_share_file(
-    path: &Path,
-    identities: &[Zeroizing<String>],
-    is_encrypted: &mut bool,
-) -> anyhow::Result<Zeroizing<String>> {
-    let file = (path != Path::new("-")).then(|| files::open(path)).transpose()?;
-    let describe_source = || {
-        if file.is_some() {
-            format!("in {}", path.display())
-        } else {
-            "can't read a share from standard input".to_owned()
-        }
-    };
-    let bytes = match &file {
-        Some(file) => files::read_bounded(file, SHARE_FILE_BYTES_MAX),
-        None => files::read_bounded(io::stdin().lock(), SHARE_FILE_BYTES_MAX),
-    };
-    let mut bytes = bytes.with_context(describe_source)?;
-    if let Some(holder_file) = HolderFile::parse(&bytes).with_context(describe_source)? {
-        bytes = Zeroizing::new(holder_file.share.as_bytes().to_vec());
-    }
-    if strongroom_share_encryption::is_encrypted(&bytes) {
-        *is_encrypted = true;
-        let mut tries = identities
-            .iter()
-            .map(|identity| strongroom_share_encryption::decrypt(&bytes, identity));
-        let first = tries.next().context("the share is encrypted: add --identity, or pipe the output of `age -d` into this command");
-        bytes = first
-            .with_context(describe_source)?
-            .or_else(|error| tries.find_map(Result::ok).ok_or(error))
-            .with_context(describe_source)?;
-    } else if let Some(file) = &file {
-        files::warn_if_not_private(file, path);
-    }
-    Ok(text::normalise_words(&files::secret_text(&bytes).with_context(describe_source)?))
 }
 
 #[derive(Args)]
@@ -164,6 +132,11 @@ fn lacks_ceremony_parameters(error: &anyhow::Error) -> bool {
 }
 
 impl ConsentArgs {
+    /// Returns whether the command reads a share, which it does not with `--show`.
+    pub(crate) fn reads_share(&self) -> bool {
+        !self.show
+    }
+
     /// Shows the parameters of the ceremony `id`, and returns the shares if their holder agrees.
     /// With `--show`, returns no shares.
     pub(crate) async fn shares_for_ceremony(
@@ -312,7 +285,7 @@ mod tests {
     fn a_share_file_that_is_empty_or_missing_is_refused_by_name() {
         let folder = tempfile::tempdir().unwrap();
         let files = ShareInputArgs {
-            read_identities: <_>::default(),
+            cache: <_>::default(),
             share_file: vec![folder.path().join("share-1.txt")],
             identity: Vec::new(),
         };

@@ -53,10 +53,7 @@ pub enum HolderError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AgeDecryptError {
     /// The identity file is not in a supported format.
-    #[error(
-        "the identity must be a file of `age-keygen`. With a passphrase or a hardware token, pipe the output of \
-         `age -d` into this command"
-    )]
+    #[error("the identity must be a file of `age-keygen`, or of a plugin of age")]
     Identity,
     /// The file is encrypted for another key.
     #[error("it is encrypted for another key than this identity")]
@@ -169,7 +166,8 @@ pub fn is_encrypted(file: &[u8]) -> bool {
 
 /// Extracts the armored block from a text, in the exact form that age requires. Mail programs and
 /// editors may have indented it or changed its line endings.
-fn extract_armor(file: &[u8]) -> Option<String> {
+#[must_use]
+pub fn extract_armor(file: &[u8]) -> Option<String> {
     let text = text::decode(file).ok()?;
     let lines = text[text.find(AGE_ARMOR_HEADER)?..]
         .lines()

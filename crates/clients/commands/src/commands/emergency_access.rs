@@ -61,7 +61,7 @@ pub(crate) struct ShareArgs {
     #[command(flatten)]
     pub(crate) files: ShareInputArgs,
     #[command(flatten)]
-    consent: ConsentArgs,
+    pub(crate) consent: ConsentArgs,
 }
 
 /// Runs a subcommand of `strongroom emergency-access`.

@@ -102,7 +102,7 @@ pub(crate) struct ShareArgs {
     #[command(flatten)]
     pub(crate) files: ShareInputArgs,
     #[command(flatten)]
-    consent: ConsentArgs,
+    pub(crate) consent: ConsentArgs,
 }
 
 /// Runs a subcommand of `strongroom rekey`, which replaces the root key and its shares.

@@ -20,7 +20,8 @@ use crate::{
     progress::with_spinner,
     shares::{
         ShareInputArgs,
-        holder_file::{Destination, HolderFile},
+        holder_file::{Destination, HolderFile, PIPE_ADVICE},
+        share_file::ShareFile,
     },
 };
 
@@ -66,7 +67,7 @@ pub(crate) fn run(
             let shares = args.files.read()?;
             ensure!(args.save.is_none() || shares.len() == 1, "--save takes one --share-file");
             for (at, share) in shares.iter().enumerate() {
-                verify_share_with_cluster(&session, args, args.files.share_file.get(at), share)
+                verify_share_with_cluster(&session, args, args.files.files()?.get(at), share)
                     .await?;
             }
             Ok(EXIT_SUCCESS)
@@ -78,12 +79,12 @@ pub(crate) fn run(
     Ok(EXIT_SUCCESS)
 }
 
-/// Has the cluster confirm that the share from `path` is current, and prints the result. Brings a
+/// Has the cluster confirm that the share from `input` is current, and prints the result. Brings a
 /// holder's file up to date.
 async fn verify_share_with_cluster(
     session: &CommandSession,
     args: &VerifyArgs,
-    path: Option<&PathBuf>,
+    input: Option<&ShareFile>,
     text: &Zeroizing<String>,
 ) -> anyhow::Result<()> {
     let share = Share::parse(text)?;
@@ -99,8 +100,8 @@ async fn verify_share_with_cluster(
         });
         with_spinner(session.output, "asking the cluster", call).await
     };
-    let file = path.map(|path| HolderFile::read(path)).transpose()?.flatten();
-    let response = verify(file.as_ref().map(|it| &it.destination)).await;
+    let file = input.and_then(|input| input.holder.as_ref());
+    let response = verify(file.map(|it| &it.destination)).await;
     let response =
         response.inspect_err(|_| eprintln!("The share is intact, but not known to be current."))?;
     let holder = response.holder.unwrap_or_default().name;
@@ -112,23 +113,24 @@ async fn verify_share_with_cluster(
         is_known || args.save.is_none(),
         "the node does not know the addresses of the members yet: try again later"
     );
-    let (new_file, target, existing) = match (&file, path, &args.save) {
+    let (new_file, target, existing) = match (file, input, args.save.as_deref()) {
         (Some(file), _, Some(target)) => {
             (file.with_destination(present), target, OverwritePolicy::Refuse)
         }
-        (None, Some(path), Some(target)) => {
-            let content = files::read_secret_text(path).context(
+        (None, Some(input), Some(target)) => {
+            let content = files::secret_text(input.stored_share()).context(
                 "--save needs the share in a file of text, such as `age --armor` writes",
             )?;
             (HolderFile::new(present, &content), target, OverwritePolicy::Refuse)
         }
-        (Some(file), Some(path), None) if is_known && !file.destination.is_same(&present) => {
+        (Some(file), Some(input), None) if is_known && !file.destination.is_same(&present) => {
             eprintln!("The members or the CA have changed, so your file needs an update.");
+            let path = input.ordinary_path().context(PIPE_ADVICE)?;
             (file.with_destination(present), path, OverwritePolicy::Replace)
         }
         _ => return Ok(()),
     };
-    new_file.destination.confirm(target, args.yes).context("the file was not written")?;
+    new_file.destination.confirm(Some(target), args.yes).context("the file was not written")?;
     let new_file = new_file.confirmed_by(text)?;
     new_file.write(target, existing)?;
     verify(Some(&new_file.destination))

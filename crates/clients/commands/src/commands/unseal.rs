@@ -35,13 +35,13 @@ Examples:
   strongroom unseal --address kms-1:7400,kms-2:7400,kms-3:7400
   strongroom unseal --share-file share-1.txt
   strongroom unseal --share-file alice.holder --identity key.txt
-  age -d -i yubikey.txt share-alice.age | strongroom unseal --share-file -")]
+  pass show alice.holder | strongroom unseal --identity yubikey.txt")]
 pub(crate) struct UnsealArgs {
     #[command(flatten)]
     pub(crate) files: ShareInputArgs,
     /// Discard the shares entered so far on every node, instead of entering one
     #[arg(long, conflicts_with_all = ["share_file", "identity"])]
-    reset: bool,
+    pub(crate) reset: bool,
     /// Seconds to wait for nodes that have enough shares and are verifying their state
     #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = crate::durations::parse_seconds)]
     wait: u64,

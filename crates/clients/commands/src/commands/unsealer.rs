@@ -99,7 +99,7 @@ pub(crate) struct ShareArgs {
     #[command(flatten)]
     pub(crate) files: ShareInputArgs,
     #[command(flatten)]
-    consent: ConsentArgs,
+    pub(crate) consent: ConsentArgs,
 }
 
 /// Runs a subcommand of `strongroom unsealer`, which manages auto-unseal.

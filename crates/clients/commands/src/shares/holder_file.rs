@@ -13,12 +13,16 @@ use strongroom_files::{pem, text, toml_text};
 use tempfile::NamedTempFile;
 use zeroize::Zeroizing;
 
-use super::{SHARE_FILE_BYTES_MAX, ShareInputArgs, confirm_on_terminal};
+use super::{ShareInputArgs, confirm_on_terminal};
 use crate::{
     files::{self, FilePrivacy, OverwritePolicy},
     global_args::GlobalArgs,
     output::{printable, shell_word},
 };
+
+/// What a holder does if their file must change, but comes from a pipe.
+pub(crate) const PIPE_ADVICE: &str = "a file from a pipe can't be updated. Give it to `strongroom share verify \
+    --share-file - --save NEW-FILE`, and keep the new file in its place";
 
 /// Where a holder's share is sent.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,8 +80,10 @@ impl Destination {
     }
 
     /// Shows the destination, and fails unless the holder confirms it, or has given `--yes`.
-    pub(crate) fn confirm(&self, path: &Path, is_confirmed: bool) -> anyhow::Result<()> {
-        let mut lines = vec![format!("The share in {} will go to:", path.display())];
+    /// `path` is that of the holder's file, or `None` for a pipe.
+    pub(crate) fn confirm(&self, path: Option<&Path>, is_confirmed: bool) -> anyhow::Result<()> {
+        let source = path.map_or("the pipe".into(), Path::to_string_lossy);
+        let mut lines = vec![format!("The share in {source} will go to:")];
         lines.extend(self.address.iter().map(|address| format!("  {address}")));
         lines.push("if they have a certificate of a CA with the SHA-256 fingerprint:".to_owned());
         lines.extend(self.ca_fingerprints()?.iter().map(|it| format!("  {it}")));
@@ -87,11 +93,10 @@ impl Destination {
         }
         let question = "Has the operator told you the same, in person or by phone?";
         let agrees = confirm_on_terminal(&lines, question).with_context(|| {
-            format!(
-                "there is no terminal to confirm that on: run `strongroom share verify --share-file {}`, with \
-                 --yes in a script",
-                shell_word(path)
-            )
+            let advice = path.map_or(PIPE_ADVICE.to_owned(), |path| {
+                format!("run `strongroom share verify --share-file {}`", shell_word(path))
+            });
+            format!("there is no terminal to confirm that on: {advice}, with --yes in a script")
         })?;
         ensure!(agrees, "you have not confirmed these addresses and this CA");
         Ok(())
@@ -113,15 +118,6 @@ impl HolderFile {
         // The error must not quote the faulty line, which may be part of the share.
         let parse = |it: &str| toml::from_str(it).map_err(|error| error.message().to_owned());
         Ok(Some(toml_text::parse_with(&text, parse).context("the holder's file is damaged")?))
-    }
-
-    /// Reads a holder's file. A pipe can be read only once, so only its share is ever used.
-    pub(crate) fn read(path: &Path) -> anyhow::Result<Option<Self>> {
-        if !path.is_file() {
-            return Ok(None);
-        }
-        let bytes = files::read_bounded(files::open(path)?, SHARE_FILE_BYTES_MAX);
-        bytes.and_then(|it| Self::parse(&it)).with_context(|| format!("in {}", path.display()))
     }
 
     /// Records that the holder of `share` has confirmed the destination.
@@ -157,21 +153,27 @@ impl ShareInputArgs {
             return Ok(None);
         }
         let mut destination = None::<Destination>;
-        for path in &self.share_file {
-            let Some(file) = HolderFile::read(path)? else { continue };
+        for (at, input) in self.files()?.iter().enumerate() {
+            let Some(file) = &input.holder else { continue };
+            let share = &self.read()?[at];
+            let digest = file.destination.digest(share).context("the holder's file is damaged");
+            let digest = digest.with_context(|| input.error_context())?;
             ensure!(
                 destination
                     .get_or_insert_with(|| file.destination.clone())
                     .is_same(&file.destination),
                 "the holders' files have different addresses or CAs: give one at a time"
             );
-            let share = self.read_one(path)?;
-            if file.confirmed != file.destination.digest(&share)? {
-                file.destination.confirm(path, is_confirmed)?;
-                if let Err(error) = file.confirmed_by(&share)?.write(path, OverwritePolicy::Replace)
-                {
-                    eprintln!("warning: you will be asked again: {error:#}");
-                }
+            if file.confirmed == digest {
+                continue;
+            }
+            file.destination.confirm(input.ordinary_path(), is_confirmed)?;
+            let confirmed = file.with_destination(file.destination.clone()).confirmed_by(share)?;
+            let written = input.ordinary_path().context(PIPE_ADVICE);
+            if let Err(error) =
+                written.and_then(|path| confirmed.write(path, OverwritePolicy::Replace))
+            {
+                eprintln!("warning: you will be asked again: {error:#}");
             }
         }
         let Some(Destination { address, ca }) = destination else { return Ok(None) };

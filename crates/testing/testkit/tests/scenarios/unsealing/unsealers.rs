@@ -134,6 +134,10 @@ mod extended {
             1,
             "UNSEALER_NOT_FOUND",
         );
+        let unnamed = "rekey begin --shares 3 --share-dir none --no-wait";
+        site.says(unnamed, 1, "or --no-unsealer");
+        site.says(&format!("{unnamed} --no-unsealer"), 0, "kept is removed");
+        site.says("rekey cancel", 0, "");
         fs::remove_file(site.keys.path().join("dead")).unwrap();
         let (last, ceremony) = site.rekeys(" --unsealer kept --unsealer dead --unsealer swapped");
         site.says(
