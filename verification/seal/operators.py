@@ -114,7 +114,7 @@ class Operators:
         has_unsealer = '"file"' in self.cluster.run([node], "status").stdout
         self.begin_bare_rekey(node, "--unsealer file" if has_unsealer else "")
 
-    def begin_bare_rekey(self, node: int, more: str = "") -> None:
+    def begin_bare_rekey(self, node: int, more: str = "--no-unsealer") -> None:
         begin = f"rekey begin {SCHEME} --no-wait --share-dir {self.new_name('rekey')} {more}"
         enter = f"rekey share {SCHEME} --id {self.ask(node, begin)['rekey_id']}"
         self.ask(node, f"{enter} {files(self.newest)}")

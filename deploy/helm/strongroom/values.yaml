@@ -32,7 +32,8 @@ acceptLossOfQuorum: false
 
 # Names with their public keys of age. Each gets one share. Without holders you form the cluster by hand.
 holders: {}
-threshold: 2
+# How many of them unseal a node. Without it, a new cluster needs a majority; two holders must set it.
+# threshold: 2
 # Who can read the first administrator's token. Empty: the first of the holders.
 tokenHolder: ""
 

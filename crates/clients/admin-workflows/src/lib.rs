@@ -24,6 +24,7 @@ pub mod remaining_access;
 pub mod results;
 pub mod review;
 mod search;
+pub mod shares;
 pub mod shell;
 pub mod teams;
 pub mod unmatched;

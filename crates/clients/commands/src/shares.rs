@@ -257,6 +257,11 @@ pub(crate) fn parse_holders(
     Ok((holders, shares))
 }
 
+/// Returns the given threshold if it is safe, or else the default for this number of shares.
+pub(crate) fn choose_threshold(shares: u32, given: Option<u32>) -> anyhow::Result<u32> {
+    strongroom_admin_workflows::shares::choose_threshold(shares, given).map_err(anyhow::Error::msg)
+}
+
 /// Returns the file name of each share: `share-NAME.age` for a holder, or else `share-NUMBER.txt`.
 pub(crate) fn share_file_names(holders: &[Holder], shares: u32) -> Vec<String> {
     let name = |at: u32| match holders.get(at as usize) {

@@ -84,6 +84,19 @@ impl Form {
         self.trimmed(name).parse().ok()
     }
 
+    /// Returns the number of new shares and their threshold, which is a majority if its field is
+    /// empty. The error is a message for the visitor.
+    pub(crate) fn shares_and_threshold(&self) -> Result<(u32, u32), String> {
+        let threshold = self.number("threshold");
+        let is_readable = threshold.is_some() || self.trimmed("threshold").is_empty();
+        let shares = self.number("shares").filter(|_| is_readable);
+        let shares =
+            shares.ok_or("Enter the number of shares, and how many of them unseal a node.")?;
+        let threshold = strongroom_admin_workflows::shares::choose_threshold(shares, threshold)
+            .map_err(|problem| format!("Nothing was done: {problem}."))?;
+        Ok((shares, threshold))
+    }
+
     /// Pairs up the values of two repeated fields, such as `tag_key` and `tag_value` in a table of
     /// tags. Empty rows are skipped.
     pub(crate) fn pairs(&self, key: &str, value: &str) -> Vec<(String, String)> {

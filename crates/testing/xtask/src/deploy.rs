@@ -45,7 +45,7 @@ const TESTS: [(&str, RequiredPrograms, &[ExternalTool]); 15] = [
     ("transit-clients", CEPH, &[tools::SOPS, tools::OPENTOFU]),
     ("archives", &[("rclone", "rclone")], &[]),
     ("moving", &[("jq", "jq")], &[]),
-    ("disaster-recovery", &[("script", "bsdutils")], &[]),
+    ("disaster-recovery", &[("script", "bsdutils")], &[tools::AGE]),
     ("packages", &[("rpm", "rpm")], &[tools::AGE]),
     ("publish", PODS, &[tools::KUBERNETES, tools::AGE]),
 ];

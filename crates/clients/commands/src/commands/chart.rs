@@ -83,8 +83,9 @@ struct HelmRelease {
     /// The share holders: each name with the age public key to which that holder's share is
     /// encrypted.
     holders: BTreeMap<String, String>,
-    /// The number of shares needed to unseal the cluster.
-    threshold: u32,
+    /// The number of shares needed to unseal the cluster. Without it, a new cluster needs a majority,
+    /// and an existing one keeps its threshold.
+    threshold: Option<u32>,
     /// The share holder to whose public key the first administrator's token is encrypted.
     token_holder: String,
     /// The Kubernetes service accounts that get an IAM role in the cluster.

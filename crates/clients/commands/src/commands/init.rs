@@ -50,7 +50,7 @@ unseal.
 Examples:
   strongroom --profile operator init --shares 5 --threshold 3
   strongroom --profile operator init --shares 5 --threshold 3 --share-dir /mnt/ceremony
-  strongroom --profile operator init --threshold 2 --share-dir out --token-holder alice \\
+  strongroom --profile operator init --share-dir out --token-holder alice \\
       --holder alice=age1… --holder bob=bob.pub --holder carol=carol.pub")]
 pub(crate) struct InitArgs {
     /// Number of shares, 1 to 255: one for each holder
@@ -70,9 +70,9 @@ pub(crate) struct InitArgs {
     #[arg(long, value_name = "NAME", requires = "share_dir")]
     unsealer: Vec<String>,
     /// Number of shares needed to unseal a node: at least 2, or 1 with a single share
-    #[arg(long, value_name = "K", default_value_t = 3,
-        value_parser = clap::value_parser!(u32).range(1..=255))]
-    threshold: u32,
+    /// [default: a majority; required with two shares]
+    #[arg(long, value_name = "K", value_parser = clap::value_parser!(u32).range(1..=255))]
+    threshold: Option<u32>,
     /// Write each share, and the administrator's token, to a file of mode 0600 in this directory
     #[arg(long, value_name = "DIR")]
     share_dir: Option<PathBuf>,
@@ -155,7 +155,7 @@ pub(crate) async fn run(
     };
     let init_token = load_or_create_init_token(&token_path)?;
     request.init_token = init_token.to_vec();
-    let (holders, count) = (request.holders.clone(), request.shares);
+    let (holders, count, threshold) = (request.holders.clone(), request.shares, request.threshold);
     let timeout = session.settings.timeout.max(INIT_TIMEOUT_MIN);
     let work = form_cluster(&session.client, timeout, request);
     let formed =
@@ -195,14 +195,14 @@ pub(crate) async fn run(
              After `strongroom unseal`, the unsealers act",
         )?;
     }
-    print_steps_after_init(&args, count, &token_path);
+    print_steps_after_init(&args, count, threshold, &token_path);
     Ok(EXIT_SUCCESS)
 }
 
 /// Builds the `Init` request from the arguments, without its init token.
 fn build_init_request(args: &InitArgs) -> anyhow::Result<InitRequest> {
     let (holders, shares) = shares::parse_holders(&args.holder, args.shares)?;
-    check_share_threshold(shares, args.threshold)?;
+    let threshold = shares::choose_threshold(shares, args.threshold)?;
     let recipient = |given: &String| {
         let holder = holders.iter().find(|holder| holder.name == *given);
         let key = holder
@@ -221,7 +221,7 @@ fn build_init_request(args: &InitArgs) -> anyhow::Result<InitRequest> {
             .unwrap_or_default(),
         shares,
         holders,
-        threshold: args.threshold,
+        threshold,
         administrator_name: args.administrator.clone(),
         allow_absent: args.allow_absent,
         unsealers: args.unsealer.clone(),
@@ -255,17 +255,6 @@ async fn confirm_and_wait_for_unseal(
         }
         anyhow::ensure!(Instant::now() < deadline, "a node is not unsealed");
         tokio::time::sleep(Duration::from_millis(200)).await;
-    }
-}
-
-/// Refuses a threshold above the number of shares, or one that lets one of several holders unseal
-/// alone.
-pub(crate) fn check_share_threshold(shares: u32, threshold: u32) -> anyhow::Result<()> {
-    match (shares, threshold) {
-        (1, 1) => Ok(()),
-        (_, 1) => bail!("with a threshold of 1, one holder can unseal alone: use at least 2"),
-        (n, k) if k > n => bail!("the threshold ({k}) is higher than the number of shares ({n})"),
-        _ => Ok(()),
     }
 }
 
@@ -555,7 +544,7 @@ fn print_shares_and_token(output: Output, formed: &FormedCluster) -> anyhow::Res
 
 /// Tells the operator of a new cluster to hand out the shares, unseal, and set up backups and audit
 /// retention.
-fn print_steps_after_init(args: &InitArgs, shares: u32, token_path: &Path) {
+fn print_steps_after_init(args: &InitArgs, shares: u32, threshold: u32, token_path: &Path) {
     let next = if args.unsealer.is_empty() {
         "Next: strongroom unseal"
     } else {
@@ -568,7 +557,7 @@ fn print_steps_after_init(args: &InitArgs, shares: u32, token_path: &Path) {
          init token {}.\nThe audit log grows by about 350 bytes with each operation, and is kept forever \
          until you set a limit: see `strongroom audit retention set --help`.\nKeys are lost with the \
          nodes until you run `strongroom backup schedule set PLACE --continuous --hold-new-material`.\n{next}",
-        args.threshold,
+        threshold,
         if args.holder.is_empty() { "another operator" } else { "its holder" },
         token_path.display()
     );
@@ -577,14 +566,6 @@ fn print_steps_after_init(args: &InitArgs, shares: u32, token_path: &Path) {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_threshold_that_can_not_be_met_or_lets_one_act_alone_is_refused() {
-        assert!(check_share_threshold(5, 6).is_err());
-        assert!(check_share_threshold(5, 1).is_err());
-        assert!(check_share_threshold(2, 2).is_ok());
-        assert!(check_share_threshold(1, 1).is_ok());
-    }
 
     #[test]
     fn a_repeat_brings_the_same_init_token() {

@@ -53,23 +53,30 @@ signing key or its CA. If somebody may have had enough shares AND a backup, read
 
 You can interrupt the command while it waits, and run it again later.
 
-Example:
-  strongroom --profile operator rekey begin --shares 5 --threshold 3 --share-dir /mnt/ceremony --address kms-1:7400")]
+Examples:
+  strongroom --profile operator rekey begin --shares 5 --share-dir /mnt/ceremony --address kms-1:7400
+  strongroom --profile operator rekey begin --share-dir out --unsealer tpm --address kms-1:7400 \\
+      --holder alice=age1… --holder bob=bob.pub --holder carol=carol.pub")]
 pub(crate) struct BeginArgs {
     /// Number of new shares, 1 to 255: one for each holder
     #[arg(long, value_name = "N", required_unless_present = "holder", value_parser = clap::value_parser!(u32).range(1..=255))]
     shares: Option<u32>,
     /// Have the node encrypt a new share for this holder. KEY is an age public key, or a file that
-    /// contains one. Give it once for each share
+    /// contains one. Give it once for each share. Required if the present shares have holders
     #[arg(long, value_name = "NAME=KEY")]
     holder: Vec<String>,
     /// Keep this unsealer, and give it the new root key; all other unsealers are removed. May be
     /// repeated
     #[arg(long, value_name = "NAME")]
     unsealer: Vec<String>,
+    /// Remove all unsealers, so that every restart needs shares. A cluster with auto-unseal needs
+    /// either this or --unsealer
+    #[arg(long, conflicts_with = "unsealer")]
+    no_unsealer: bool,
     /// Number of new shares needed to unseal a node: at least 2, or 1 with a single share
+    /// [default: a majority; required with two shares]
     #[arg(long, value_name = "K", value_parser = clap::value_parser!(u32).range(1..=255))]
-    threshold: u32,
+    threshold: Option<u32>,
     /// Directory for a new folder with the new shares, and for the token that fetches them. All
     /// files have mode 0600
     #[arg(long, value_name = "DIR")]
@@ -130,7 +137,7 @@ fn rekey_stage_name(stage: RekeyStage) -> &'static str {
 /// writes the new shares to files.
 async fn begin_rekey(args: &BeginArgs, session: &CommandSession) -> anyhow::Result<()> {
     let (holders, count) = shares::parse_holders(&args.holder, args.shares)?;
-    init::check_share_threshold(count, args.threshold)?;
+    let threshold = shares::choose_threshold(count, args.threshold)?;
     if session.settings.identity.is_none() {
         bail!("a rekey needs an operator certificate: give --cert and --key");
     }
@@ -143,7 +150,8 @@ async fn begin_rekey(args: &BeginArgs, session: &CommandSession) -> anyhow::Resu
         shares: count,
         holders: holders.clone(),
         unsealers: args.unsealer.clone(),
-        threshold: args.threshold,
+        no_unsealer: args.no_unsealer,
+        threshold,
         rekey_token: token.to_vec(),
         discard_other: false,
         show_shares,
@@ -155,7 +163,7 @@ async fn begin_rekey(args: &BeginArgs, session: &CommandSession) -> anyhow::Resu
         // parameters again before entering a share.
         drop(shares::show_ceremony_parameters(node, &response.rekey_id).await);
         print_holder_instructions(
-            (count, args.threshold),
+            (count, threshold),
             node,
             &response,
             "Each holder of a present share who agrees runs this",
@@ -197,7 +205,7 @@ async fn begin_rekey(args: &BeginArgs, session: &CommandSession) -> anyhow::Resu
     match response.stage() {
         RekeyStage::Proving => {
             print_holder_instructions(
-                (count, args.threshold),
+                (count, threshold),
                 node,
                 &response,
                 "Hand out the new shares. Each new holder runs this",

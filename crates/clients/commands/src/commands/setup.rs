@@ -141,7 +141,7 @@ impl Setup<'_> {
         } else {
             format!(
                 "{} of them unseal the nodes:\n  strongroom unseal --share-file NAME.holder --identity KEY\nThe others check theirs",
-                self.install.threshold
+                self.install.threshold()?
             )
         };
         Ok(format!(
@@ -175,7 +175,7 @@ impl Setup<'_> {
 
     fn form_cluster(&self) -> anyhow::Result<()> {
         let mut arguments = words(["--profile", "operator", "init", "--share-dir", "shares"]);
-        arguments.push(format!("--threshold={}", self.install.threshold));
+        arguments.push(format!("--threshold={}", self.install.threshold()?));
         arguments.push(format!("--administrator={}", self.install.administrators[0]));
         arguments.extend(self.holder_arguments()?.iter().map(|it| format!("--holder={it}")));
         arguments.extend(self.install.unsealer_name().map(|it| format!("--unsealer={it}")));

@@ -133,11 +133,9 @@ pub(crate) async fn init(
         )
         .await;
     }
-    let (Some(shares), Some(threshold)) = (form.number("shares"), form.number("threshold")) else {
-        return show_form_again(
-            "Enter the number of shares, and how many of them unseal a node.".to_owned(),
-        )
-        .await;
+    let (shares, threshold) = match form.shares_and_threshold() {
+        Ok(numbers) => numbers,
+        Err(problem) => return show_form_again(problem).await,
     };
     let init_token = BASE64URL_NOPAD.decode(form.text("init_token").as_bytes()).unwrap_or_default();
     let kept = BASE64URL_NOPAD.encode(&init_token);

@@ -126,10 +126,17 @@ pub(crate) async fn act(
     let (api, is_from_other_site) = (app.api(&parts), is_cross_site(&parts.headers));
     let form = Form::from_request(Request::from_parts(parts, body), &app).await?;
     let mut page = RekeyPage::new(&app, &form, form.text("rekey_token"));
-    let (shares, threshold) = (page.shares, page.threshold);
     if is_from_other_site {
         "Another site sent this form. Fill in the one on this page.".clone_into(&mut page.problem);
     } else if ["begin", "show"].contains(&form.text("action")) {
+        let (shares, threshold) = match form.shares_and_threshold() {
+            Ok(numbers) => numbers,
+            Err(problem) => {
+                page.problem = problem;
+                return html(&page).map_err(|error| ConsoleError::from(error).into_response());
+            }
+        };
+        page.threshold = threshold;
         let rekey_token = BASE64URL_NOPAD.decode(page.token.as_bytes()).unwrap_or_default();
         let (discard_other, show_shares) =
             (form.has("discard_other"), form.text("action") == "show");
@@ -159,7 +166,7 @@ pub(crate) async fn act(
                 .clone_into(&mut page.problem);
             return html(&page).map_err(|error| ConsoleError::from(error).into_response());
         }
-        let rekey_id = page.rekey_id.clone();
+        let (rekey_id, shares, threshold) = (page.rekey_id.clone(), page.shares, page.threshold);
         let share = normalise_words(form.text("share")).to_string();
         match api.send(SubmitRekeyShareRequest { rekey_id, shares, threshold, share }).await {
             Ok(response) => page.taken = Some(response),

@@ -11,7 +11,7 @@ use strongroom_base::{Revision, limits};
 use strongroom_model::{self as model, ClusterInfo, SealConfig, facts};
 use strongroom_share_encryption::ShareRecipient;
 use strongroom_state::TransactionVerdict;
-use strongroom_store_proto::store::HolderRecord;
+use strongroom_store_proto::store::{Custody, HolderRecord};
 use strongroom_wire::v1;
 use tonic::Status;
 
@@ -67,6 +67,14 @@ pub(super) fn parse_request_holders(
     .map_err(|(at, error)| {
         errors::invalid_argument("holders", &format!("are refused at number {}: {error}", at + 1))
     })
+}
+
+/// Lists the people for whom the shares are encrypted, or returns `None` if they are not encrypted.
+#[must_use]
+pub fn holder_names(custody: &Custody) -> Option<String> {
+    let names = custody.holders.iter().map(|holder| &*holder.name);
+    let names = Vec::from_iter(names.filter(|name| !name.is_empty()));
+    (!names.is_empty()).then(|| names.join(", "))
 }
 
 /// Returns what the cluster stores about each holder: the name and the key's fingerprint.

@@ -87,7 +87,7 @@ sh("mkdir -p stores/first stores/second")
 os.environ |= {"PLACE": f"{here}/stores/first", "NEW_PLACE": f"{here}/stores/second"}
 sh("strongroom tls init --dir pki --addresses kms-1.example.org,kms-2.example.org,kms-3.example.org --write-config")
 start_site("pki")
-sh(f"strongroom --profile operator init --shares 3 --threshold 2 --share-dir shares; cp shares/share-* .; {UNSEAL}")
+sh(f"strongroom --profile operator init --shares 3 --share-dir shares; cp shares/share-* .; {UNSEAL}")
 os.environ["STRONGROOM_TOKEN_FILE"] = f"{here}/shares/administrator-token.txt"
 sh("strongroom cluster ca adopt pki; strongroom token create --user app --role policy --token-out app.token")
 os.environ["KEY"] = json.loads(sh("strongroom key create --output json"))["key_metadata"]["key_id"]
@@ -124,6 +124,9 @@ sh(with_approvals(MOVE))
 os.environ["PLACE"] = os.environ["NEW_PLACE"]
 say("the store is replaced")
 
+HOLDERS = "alice", "bob", "carol"
+for holder in HOLDERS:
+    sh(f"age-keygen -o {holder}.key && age-keygen -y {holder}.key >{holder}.pub")
 rekey = start("rekey", REKEY.strip())
 enter = until("the command for holders", lambda: re.search(r"strongroom rekey share .*", Path("rekey.log").read_text()))[0]
 fails("no terminal", sh, f"setsid --wait {enter} --share-file share-1.txt")
@@ -132,8 +135,10 @@ for command, typed in (f"{enter} --share-file share-1.txt", ""), (enter.replace(
     assert "new root key" in asked and "was not sent" in Path("transcript").read_text(), asked
 for share in "share-1.txt", "share-2.txt":
     on_terminal(f"{enter} --share-file {share}", "y\n")
-for share in until("the new shares", lambda: len(found := list(Path("new-shares").rglob("share-*.txt"))) == 3 and found):
-    on_terminal(f"{enter} --share-file {share} && cp -f {share} .", "y\n")
+shares = until("the new shares", lambda: len(found := sorted(Path("new-shares").rglob("share-*.age"))) == 3 and found)
+for number, (holder, share) in enumerate(zip(HOLDERS, shares), 1):
+    on_terminal(f"{enter} --share-file {share} --identity {holder}.key", "y\n")
+    sh(f"age -d -i {holder}.key {share} >share-{number}.txt")
 assert rekey.wait(60) == 0
 encrypt_with_a_new_version()
 say("the shares are replaced")

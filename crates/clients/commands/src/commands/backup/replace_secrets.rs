@@ -24,7 +24,7 @@ use super::{
     verify::verify_file,
 };
 use crate::{
-    commands::{EXIT_SUCCESS, init::check_share_threshold},
+    commands::EXIT_SUCCESS,
     environment::Environment,
     files::{self, FilePrivacy, OutputTarget, OverwritePolicy},
     output::{Output, printable},
@@ -65,11 +65,11 @@ pub(crate) struct ReplaceSecretsArgs {
         value_parser = clap::value_parser!(u32).range(1..=255))]
     shares: Option<u32>,
     /// Number of new shares needed to unseal a node: at least 2, or 1 with a single share
-    #[arg(long, value_name = "K", default_value_t = 3,
-        value_parser = clap::value_parser!(u32).range(1..=255))]
-    threshold: u32,
+    /// [default: a majority; required with two shares]
+    #[arg(long, value_name = "K", value_parser = clap::value_parser!(u32).range(1..=255))]
+    threshold: Option<u32>,
     /// Encrypt a new share for this holder. KEY is an age public key, or a file that contains one.
-    /// Give it once for each share
+    /// Give it once for each share. Required if the old shares have holders
     #[arg(long, value_name = "NAME=KEY")]
     holder: Vec<String>,
     #[command(flatten)]
@@ -96,7 +96,7 @@ pub(crate) async fn run(
         "give a threshold of the old shares, each with --share-file"
     );
     let (holders, count) = shares::parse_holders(&args.holder, args.shares)?;
-    check_share_threshold(count, args.threshold)?;
+    let threshold = shares::choose_threshold(count, args.threshold)?;
     let recipients = holders.iter().map(|it| (&*it.name, &*it.recipient));
     let recipients = strongroom_share_encryption::parse_holders(recipients);
     let recipients = recipients.map_err(|(_, error)| anyhow!("--holder: {error}"))?;
@@ -120,7 +120,7 @@ pub(crate) async fn run(
 
     let new = NewSecrets {
         shares: count,
-        threshold: args.threshold,
+        threshold,
         holders: recipients,
         exposed_cas,
         lost_versions: lost_versions(&replayed)?,
@@ -129,10 +129,9 @@ pub(crate) async fn run(
     let (backup, share_files) = destination.write(&mut result, output)?;
     print_result(output, &result, &backup, &share_files)?;
     eprintln!(
-        "\nAny {} of the {count} new shares open the new backup. Give each to its holder, and keep the old \
+        "\nAny {threshold} of the {count} new shares open the new backup. Give each to its holder, and keep the old \
          shares and backups until `strongroom doctor` says otherwise.\n\
-         Next: start empty nodes with a new CA, and run `strongroom backup restore`. See docs/compromise.md.",
-        args.threshold
+         Next: start empty nodes with a new CA, and run `strongroom backup restore`. See docs/compromise.md."
     );
     Ok(EXIT_SUCCESS)
 }

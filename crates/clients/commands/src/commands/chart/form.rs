@@ -34,8 +34,12 @@ impl ChartJob {
         let pairs = release.holders.iter().map(|(name, key)| (&**name, key.trim()));
         let wanted = strongroom_share_encryption::parse_holders(pairs)
             .map_err(|(at, error)| anyhow::anyhow!("holders, number {}: {error}", at + 1))?;
-        init::check_share_threshold(release.holders.len().try_into()?, release.threshold)?;
         if !self.fetch_release_secret("operator").await?.exists() {
+            // This is a new release, so refuse a bad threshold before any pod starts. A restored
+            // cluster has its threshold already.
+            if !release.restore.enabled {
+                shares::choose_threshold(release.holders.len().try_into()?, release.threshold)?;
+            }
             return Ok(());
         }
         for state in
@@ -45,7 +49,7 @@ impl ChartJob {
                 std::collections::BTreeSet::from_iter(state.holders.iter().map(|it| &it.name));
             ensure!(
                 names.into_iter().eq(release.holders.keys())
-                    && state.threshold == release.threshold,
+                    && release.threshold.is_none_or(|threshold| threshold == state.threshold),
                 "holders or threshold are not those of the cluster: change them with `strongroom rekey`, then in the values"
             );
             for holder in &state.holders {
@@ -109,6 +113,8 @@ impl ChartJob {
     /// in Kubernetes Secrets.
     async fn init_and_store_shares(&self, operator: &Client) -> anyhow::Result<()> {
         let (release, mut setup) = (&self.release, self.fetch_release_secret("setup").await?);
+        let count = release.holders.len().try_into()?;
+        let threshold = shares::choose_threshold(count, release.threshold)?;
         if setup.text("init-token").is_none() {
             setup.set("init-token", &random_base64_secret()?);
             self.kubernetes.store_secret(&mut setup).await?;
@@ -119,8 +125,8 @@ impl ChartJob {
         };
         let request = InitRequest {
             holders: release.holders.iter().map(holder).collect(),
-            shares: release.holders.len().try_into()?,
-            threshold: release.threshold,
+            shares: count,
+            threshold,
             unsealers: release.unsealers.clone(),
             init_token: BASE64.decode(setup.text("init-token").unwrap_or_default().as_bytes())?,
             ..<_>::default()

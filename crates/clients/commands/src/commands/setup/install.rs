@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use serde::Deserialize;
 
-use crate::commands::{init::check_share_threshold, tls::config::DEFAULT_CLIENT_PORT};
+use crate::{commands::tls::config::DEFAULT_CLIENT_PORT, shares::choose_threshold};
 
 /// The machines and people of a new cluster.
 #[derive(Deserialize)]
@@ -17,8 +17,8 @@ pub(crate) struct Install {
     shared_name: Option<String>,
     /// The public key of each share holder, or the path of a file with it, by the holder's name.
     pub(super) holders: BTreeMap<String, String>,
-    /// The number of holders who unseal a node.
-    pub(super) threshold: u32,
+    /// The number of holders who unseal a node, if it is not a majority.
+    threshold: Option<u32>,
     /// The names of the administrators. The first one runs the setup.
     pub(super) administrators: Vec<String>,
     /// One unsealer, with the keys that it has in a node's configuration.
@@ -47,7 +47,13 @@ impl Install {
             "install.unsealer needs a name"
         );
         ensure!(!self.holders.is_empty(), "install.holders must name the holders of the shares");
-        check_share_threshold(self.holders.len().try_into()?, self.threshold)
+        self.threshold().map(drop)
+    }
+
+    /// Returns the number of holders who unseal a node.
+    pub(super) fn threshold(&self) -> anyhow::Result<u32> {
+        choose_threshold(self.holders.len().try_into()?, self.threshold)
+            .context("install.threshold")
     }
 
     pub(super) fn unsealer_name(&self) -> Option<&str> {

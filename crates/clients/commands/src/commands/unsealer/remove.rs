@@ -51,8 +51,8 @@ pub(super) async fn run(session: &CommandSession, name: &str, yes: bool) -> anyh
     match shares_warning {
         Some(shares_warning) => eprintln!("Keep its key for now: {shares_warning}."),
         None => eprintln!(
-            "To end that, destroy its key. If you can't, or it has leaked: run `strongroom rekey begin`, then \
-             `strongroom cluster rotate-barrier`, rotate your keys, and delete older backups."
+            "To end that, destroy its key. If you can't, or it has leaked: replace the shares, and destroy \
+             the older backups, as docs/leaks.md describes."
         ),
     }
     print_json_or_text(

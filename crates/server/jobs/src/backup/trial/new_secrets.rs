@@ -2,7 +2,7 @@
 
 use std::{fs::File, io::Seek as _};
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use strongroom_audit::{AuditFact, FactName, Operation};
 use strongroom_barrier::{Keyring, Nonces, Rekey, ShareScheme};
 use strongroom_base::{
@@ -16,8 +16,8 @@ use strongroom_model::{
 use strongroom_node::{
     entropy::{OsEntropy, random_id},
     membership::restore::{contents::BackupStateSummary, losses::each_row},
-    seal::custody::{hand_out, to_holder_records},
-    secrets::RowCipher,
+    seal::custody::{hand_out, holder_names, to_holder_records},
+    secrets::{RowCipher, records},
 };
 use strongroom_raft::replay;
 use strongroom_share_encryption::ShareRecipient;
@@ -64,14 +64,23 @@ impl TrialRestore {
     ///
     /// # Errors
     ///
-    /// Fails if the shares don't unlock the state, or if any part of it is damaged.
+    /// Fails if the shares don't unlock the state, or if any part of it is damaged. Also fails if the
+    /// old shares have holders, and the new ones have none.
     pub fn replace_secrets(
         &self,
         old_shares: &[&str],
         request: &NewSecretsRequest<'_>,
     ) -> anyhow::Result<NewBackup> {
-        let old_inventory = self.verify_and_decrypt_all(old_shares)?;
         let old = self.replayer.tables()?;
+        if request.holders.is_empty()
+            && let Some(names) = holder_names(&records::read_from(&old)?.seal.custody)
+        {
+            bail!(
+                "the old shares are encrypted for {names}, so the new ones need holders, too: give one \
+                 --holder NAME=KEY for each new share"
+            );
+        }
+        let old_inventory = self.verify_and_decrypt_all(old_shares)?;
         let (unsealed, old_cluster) = unwrap_backup_keyring(&old, old_shares)?;
         let old_index = LogIndex(replay::last_applied(&old)?.index);
 

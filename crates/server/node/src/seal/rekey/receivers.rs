@@ -3,7 +3,7 @@
 use strongroom_barrier::ShareScheme;
 use strongroom_base::NodeId;
 use strongroom_share_encryption::ShareRecipient;
-use strongroom_store_proto::store::UnsealerRecord;
+use strongroom_store_proto::store::{Custody, UnsealerRecord};
 use strongroom_wire::v1;
 use tonic::Status;
 
@@ -52,6 +52,7 @@ impl RekeyReceivers {
         {
             return Err(unsealers::unsealer_not_found(name));
         }
+        refuse_omitted_receivers(current_custody, request)?;
         let (cluster, shares, threshold) =
             (records.cluster.id, scheme.shares(), scheme.threshold());
         let mut sentences = vec![format!(
@@ -92,16 +93,80 @@ impl RekeyReceivers {
         };
         let (members, lines): (_, Vec<_>) = members.map(line).unzip();
         sentences.extend(lines);
-        let has_names =
-            !holders.is_empty() || current_custody.holders.iter().any(|it| !it.name.is_empty());
+        let needs_consent = !holders.is_empty() || !current_custody.unsealers.is_empty();
         Ok(Self {
             holders,
             unsealers,
             members,
-            parameters: CeremonyParameters::new(
-                sentences,
-                has_names || !current_custody.unsealers.is_empty(),
-            ),
+            parameters: CeremonyParameters::new(sentences, needs_consent),
         })
+    }
+}
+
+/// Refuses a rekey that would end the encryption of shares, or auto-unseal, only because its request
+/// does not mention them.
+///
+/// Neither can be carried over: the cluster has only the fingerprints of the holders' keys, and an
+/// unsealer may be what has leaked.
+fn refuse_omitted_receivers(
+    current: &Custody,
+    request: &v1::BeginRekeyRequest,
+) -> Result<(), Status> {
+    if request.holders.is_empty()
+        && let Some(names) = custody::holder_names(current)
+    {
+        let problem = format!(
+            "must be given, because the present shares are encrypted for {names}. Give `strongroom rekey begin` \
+             one --holder NAME=KEY for each new share"
+        );
+        return Err(errors::invalid_argument("holders", &problem));
+    }
+    if request.unsealers.is_empty() && !request.no_unsealer && !current.unsealers.is_empty() {
+        let names = Vec::from_iter(current.unsealers.iter().map(|unsealer| &*unsealer.name));
+        let problem = format!(
+            "must be given, because the cluster unseals itself with {}. Give `strongroom rekey begin` \
+             --unsealer NAME for each one that has not leaked, or --no-unsealer to end auto-unseal",
+            names.join(", ")
+        );
+        return Err(errors::invalid_argument("unsealers", &problem));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use strongroom_store_proto::store::HolderRecord;
+
+    use super::*;
+
+    #[test]
+    fn a_cluster_with_holders_needs_holders_again() {
+        let held_by = |name: &str| Custody {
+            holders: vec![HolderRecord { name: name.to_owned(), ..<_>::default() }],
+            ..<_>::default()
+        };
+        let mut request = v1::BeginRekeyRequest::default();
+        // A share without a holder has a record, too, once it was verified.
+        refuse_omitted_receivers(&held_by(""), &request).unwrap();
+        let refusal = refuse_omitted_receivers(&held_by("alice"), &request).unwrap_err();
+        assert!(refusal.message().contains("encrypted for alice"), "{refusal}");
+
+        request.holders.push(v1::Holder { name: "bob".to_owned(), ..<_>::default() });
+        refuse_omitted_receivers(&held_by("alice"), &request).unwrap();
+    }
+
+    #[test]
+    fn the_last_unsealer_is_dropped_only_on_request() {
+        let unsealer = |name: &str| UnsealerRecord { name: name.to_owned(), ..<_>::default() };
+        let current = Custody { unsealers: ["tpm", "hsm"].map(unsealer).into(), ..<_>::default() };
+        let refusal = refuse_omitted_receivers(&current, &<_>::default()).unwrap_err();
+        assert!(refusal.message().contains("with tpm, hsm"), "{refusal}");
+
+        for request in [
+            v1::BeginRekeyRequest { unsealers: vec!["hsm".to_owned()], ..<_>::default() },
+            v1::BeginRekeyRequest { no_unsealer: true, ..<_>::default() },
+        ] {
+            refuse_omitted_receivers(&current, &request).unwrap();
+        }
     }
 }

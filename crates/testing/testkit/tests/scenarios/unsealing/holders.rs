@@ -93,6 +93,10 @@ mod extended {
         let shown = site.says("status", 0, "carol never");
         assert!(!shown.contains("erin never") && !shown.contains("within a year"), "{shown}");
 
+        site.says("rekey begin --shares 3 --share-dir new", 1, "encrypted for alice, bob, carol");
+        let two = format!("rekey begin --share-dir new {}", holders(&NAMES[..2]));
+        site.says(&two, 1, "two shares have no default threshold");
+
         // Who only takes over a name is shown as that.
         let begin = "rekey begin --threshold 2 --share-dir new --no-wait --holder alice=alice.pub --holder bob=erin.pub";
         let enter = site.begins(begin, "ANOTHER one than before");
@@ -126,6 +130,15 @@ mod extended {
         site.says(&format!("{verify} {}", share("out", "bob")), 1, "does not open this backup");
         said +=
             &site.says(&format!("{verify} {}", share(&folder, "bob")), 0, "the given ones open it");
+
+        let replace = format!(
+            "backup replace-secrets backup.srb {} {} --old-ca {} --to replaced --share-dir third",
+            share(&folder, "alice"),
+            share(&folder, "bob"),
+            site.cluster.pki().ca_path().display()
+        );
+        site.says(&replace, 1, "the new ones need holders");
+        said += &site.says(&format!("{replace} {}", holders(&NAMES[..3])), 0, "Any 2 of the 3");
         require_no_share(&site, &said);
         site.cluster.finish().await.unwrap();
     }
@@ -161,7 +174,7 @@ mod extended {
 
         fs::write(site.path("init-token"), "07".repeat(32)).unwrap();
         let init = format!(
-            "init --init-token-file init-token --threshold 2 --unsealer file --token-holder bob {}",
+            "init --init-token-file init-token --unsealer file --token-holder bob {}",
             holders(&NAMES[..3])
         );
         site.says(&init, 1, "--share-dir");
