@@ -486,7 +486,7 @@ tests:
           - exp_labels: { job: "strongroom", severity: "warning" }
             exp_annotations:
               summary: "3 key versions of strongroom are in no backup, the oldest for more than an hour"
-              description: "Data under them is lost with the nodes. Set the schedule of backups with --continuous and --hold-new-material."
+              description: "Data under them is lost with the nodes. See `strongroom backup schedule show`."
               runbook_url: "docs/runbook.md#strongroomkeysinnobackup"
 
   - name: StrongroomFeedLags

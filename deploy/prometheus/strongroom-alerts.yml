@@ -257,7 +257,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} key versions of {{ $labels.job }} are in no backup, the oldest for more than an hour"
-          description: "Data under them is lost with the nodes. Set the schedule of backups with --continuous and --hold-new-material."
+          description: "Data under them is lost with the nodes. See `strongroom backup schedule show`."
           runbook_url: "docs/runbook.md#strongroomkeysinnobackup"
 
       - alert: StrongroomFeedLags

@@ -63,13 +63,14 @@ storage:
   labels: {}
   annotations: {}
 
-# Empty destination: none. s3://BUCKET/PREFIX, or /backups with existingClaim.
+# s3://BUCKET/PREFIX, or /backups with existingClaim. To run without backups, give your reason as
+# apply.cluster.accepted_risks.backups instead.
 backup:
   destination: ""
   every: 1d
   keep: 30
-  # Set both to true, so that no data is lost with the volumes (docs/disaster-recovery.md). Then no key can be created while the
-  # destination is down. What is not set stays as it is in the cluster.
+  # Both are on for a new schedule, so no key is created while the destination is down (docs/backup.md). What is not set
+  # stays as it is in the cluster.
   # continuous: true
   # holdNewMaterial: true
   # How far back any point in time can be restored, such as 2d.
@@ -90,7 +91,7 @@ restore:
   # The history id that the restore printed. Until it is here, backups and the audit log's archive and retention stay paused.
   resume: ""
 
-# Retention. Without a limit the audit log grows until the volumes are full.
+# Retention. By default the nodes keep 4 GiB or a quarter of a volume, and older events are archived with the backups.
 audit:
   maxAge: ""
   maxSize: ""

@@ -1,7 +1,9 @@
 //! Operations on the cluster as a whole: its members, seal, backups and audit log.
 
 pub(crate) mod audit;
+pub(crate) mod audit_defaults;
 pub(crate) mod backup_progress;
+pub(crate) mod backup_requirement;
 pub(crate) mod backup_settings;
 pub(crate) mod backup_timelines;
 pub(crate) mod backups;

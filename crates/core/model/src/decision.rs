@@ -84,6 +84,9 @@ pub struct Decision {
     /// Whether the decision writes key material. If new material is held, the caller waits until
     /// the backup location has it.
     pub has_new_material: bool,
+    /// Whether the decision creates, imports or rotates a key, which needs backups or the decision
+    /// to run without them. Material that exists elsewhere needs neither.
+    pub needs_backups: bool,
     /// The bucket change that the decision allows an S3 gateway to make, for the journal.
     pub(crate) bucket_change: Option<Box<BucketChange>>,
     /// Keeps other modules from building a decision that has passed no access check.
@@ -607,10 +610,12 @@ impl DecisionWriter {
                 .parameter("approved_by", &by.arn),
             None => event,
         };
+        let has_new_material = writes
+            .iter()
+            .any(|change| change.row.is_some() && RowTable::HELD.contains(&change.table));
         let decision = Decision {
-            has_new_material: writes
-                .iter()
-                .any(|change| change.row.is_some() && RowTable::HELD.contains(&change.table)),
+            has_new_material,
+            needs_backups: has_new_material,
             decided_at,
             reads,
             writes,

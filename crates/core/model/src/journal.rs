@@ -71,8 +71,10 @@ pub fn encode_with_entries(
 ) -> Result<(EncodedTransaction, JournalOutcome), TransactionTooLarge> {
     let changes = PropertyChanges::of_decision(decision, context.ctx);
     let mut outcome = JournalOutcome::Recorded;
-    // The journal has what callers change, so the steps of the migration are only audited.
-    if changes.is_empty() || decision.event.operation() == Operation::UpgradeCluster {
+    // The journal has what callers change, so the migration and the default archive are only audited.
+    let is_by_cluster =
+        matches!(decision.event.operation(), Operation::UpgradeCluster | Operation::ArchiveEvents);
+    if changes.is_empty() || is_by_cluster {
         if context.caller.is_some() && is_unchanged(decision) {
             decision.event.parameters.insert("unchanged".to_owned(), "true".to_owned());
             outcome = JournalOutcome::Unchanged;

@@ -528,7 +528,10 @@ pub fn create_key(
         writer.put(RowId::key(id), policy);
     }
     writer.put(RowId::key(id), key);
-    Ok(writer.allow(event.key(Some(id)).version(version), view))
+    let mut outcome = writer.allow(event.key(Some(id)).version(version), view);
+    // This also holds for a key whose material will be imported.
+    outcome.decision.needs_backups = true;
+    Ok(outcome)
 }
 
 /// Responds to a `CreateKey` whose client token was used before. A client token creates only one

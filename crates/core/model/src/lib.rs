@@ -131,9 +131,11 @@ pub use cluster::audit::{
     AuditRetentionState, read_audit_retention_state, record_archive_problem, record_archived,
     record_pruned, record_unarchived, set_audit_archive, set_audit_retention,
 };
+pub use cluster::audit_defaults::{DiskRoom, adopt_backup_location};
 pub use cluster::backup_progress::{
     BackupProgress, BaseBackup, ContinuousBackupOptions, ExtraBackupReason,
 };
+pub use cluster::backup_requirement::MissingBackups;
 pub use cluster::backup_settings::{
     BackupScheduleChange, UpdateBackupSchedule, update_backup_schedule,
 };

@@ -7,7 +7,8 @@
 //! 1. [`raise_version`] shuts out older programs, and marks the migration as unfinished. No node
 //!    serves while that mark is set. A restore sets it too. A rolling upgrade skips this step.
 //! 2. [`record_detached_role`] and [`replace_kept_keys`] bring the stored data up to date.
-//! 3. [`finish`] removes the mark, and holds back whatever would give somebody more access.
+//! 3. [`finish`] removes the mark, gives backups and the audit log today's defaults, and holds back
+//!    whatever would give somebody more access.
 //!
 //! A hold ends when an administrator accepts it ([`accept`]), or when nothing needs it any more
 //! ([`release_unneeded_holds`]).
@@ -17,7 +18,7 @@ mod survey;
 use std::collections::BTreeSet;
 
 use strongroom_audit::Operation;
-use strongroom_base::{PrincipalId, Revision, UnixMillis};
+use strongroom_base::{PrincipalId, Revision, UnixMillis, fields::RISK_NEW_KEYS};
 use strongroom_operations::DenialKind;
 use strongroom_store_proto::store::PlainName;
 
@@ -32,13 +33,16 @@ use crate::{
         approvals::{ChangeRequest, require_approval},
         rights::{AccessProof, permit_on_account},
     },
-    cluster::maintenance::finish_rotation,
+    cluster::{
+        audit::AuditRetentionState, backup_progress::BackupProgress, maintenance::finish_rotation,
+        risks::read_accepted_risks,
+    },
     decision::{Decision, DecisionOutcome, DecisionReader, or_refuse},
     decision_context::DecisionContext,
     errors::{FieldProblem, Refusal},
     events::{EventDraft, facts},
     rows::{
-        IamPermissions, Principal, PrincipalAttachments,
+        BackupSchedule, IamPermissions, Principal, PrincipalAttachments,
         cluster::ClusterInfo,
         migration::{MigrationState, name_hash},
         read::ReadError,
@@ -167,7 +171,19 @@ pub fn finish(ctx: &DecisionContext<'_>, held: &HeldChanges) -> Result<Decision,
     let since = if had_iam_permissions { UnixMillis(0) } else { ctx.cluster_time };
     let migration = held.holds(MigrationState { session_policies_since: since, ..<_>::default() });
 
+    let audit_settings = AuditRetentionState::read(&mut reader)?.settings();
+    let schedule = reader.find::<BackupSchedule>(RowId::singleton())?;
+    // Whoever has accepted that new keys can be lost has decided against the hold.
+    let declines_hold = read_accepted_risks(&mut reader)?.0.contains_key(RISK_NEW_KEYS);
+    let schedule = schedule.filter(|_| !declines_hold);
+    let progress = schedule.as_ref().map(|_| BackupProgress::read(&mut reader)).transpose()?;
+
     let mut writer = reader.finish_reading(AccessProof::without_caller());
+    writer.put(RowId::singleton(), audit_settings.migrated());
+    if let Some((schedule, progress)) = schedule.zip(progress) {
+        let in_force = Some(schedule.history).filter(|it| *it == ctx.cluster.history);
+        progress.write_migrated(&mut writer, in_force);
+    }
     let migrated = ClusterInfo { migration, ..ctx.cluster.raised(ctx.now()) };
     writer.put_plain(PlainName::Cluster, migrated.encode());
     let event = step_event("finish").parameter("held_back", &held.changes.len().to_string());

@@ -310,6 +310,8 @@ impl AwsKmsOperation {
             Reason::AliasTargetDiffers | Reason::MessageTooLarge => {
                 with_cluster_message("ValidationException")
             }
+            // Retrying does not help, because an administrator must decide.
+            Reason::BackupsRequired => with_cluster_message("UnsupportedOperationException"),
             // Clients must not retry, because the change may have taken effect.
             Reason::OutcomeUnknown | Reason::AnswerLost => {
                 with_cluster_message("OutcomeUnknownException")

@@ -3,7 +3,7 @@
 //! Nodes refuse requests by these rules, and the command line checks a file against them before it
 //! makes its first change.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, net::IpAddr};
 
 use crate::{PrincipalId, limits};
 
@@ -190,4 +190,18 @@ pub const RISK_REASON_RULE: &str = "must be one line of 1 to 500 bytes";
 #[must_use]
 pub fn is_risk_reason(text: &str) -> bool {
     (1..=500).contains(&text.len()) && !text.contains(char::is_control)
+}
+
+/// The id of the production checklist's risk that the cluster has no backups.
+pub const RISK_NO_BACKUPS: &str = "backups";
+/// The id of the risk that a key is used before a backup has it.
+pub const RISK_NEW_KEYS: &str = "new-keys";
+/// The id of the risk that somebody can use every key. Its acceptance names those people.
+pub const RISK_ALL_KEYS: &str = "all-keys";
+
+/// Returns whether the host in `HOST:PORT` is `localhost` or a loopback IP address.
+#[must_use]
+pub fn is_loopback_address(address: &str) -> bool {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
+    host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }

@@ -302,6 +302,8 @@ reasons! {
     BackupTooNew, "BACKUP_TOO_NEW";
     /// The backup contradicts itself, or is too large.
     BackupUnusable, "BACKUP_UNUSABLE";
+    /// A new key needs scheduled backups, or the decision to run without them.
+    BackupsRequired, "BACKUPS_REQUIRED";
     /// The caller has exceeded its rate for this operation.
     CallerLimit, "CALLER_LIMIT";
     /// The restarted node is still rebuilding its state.

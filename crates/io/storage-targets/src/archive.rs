@@ -10,7 +10,7 @@ use crate::{
     access::{BucketUrl, ObjectStoreConfigError, ObjectStoreSettings},
     bucket::{BucketLocation, ObjectUpload},
     check::{BackupStreamVerifier, VerifiedBackup},
-    directory::{DirectoryLocation, PendingFile},
+    directory::{DirectoryLocation, PendingFile, StoreOwner},
     error::StorageLocationError,
     head::{BackupHead, ListedFile},
 };
@@ -76,7 +76,23 @@ impl StorageLocation {
     /// Returns a location in a directory, which must exist by the time it is used.
     #[must_use]
     pub fn directory(path: impl Into<PathBuf>) -> Self {
-        Self(LocationBackend::Directory(DirectoryLocation::new(path.into())))
+        Self(LocationBackend::Directory(DirectoryLocation::new(path.into(), None)))
+    }
+
+    /// Returns a location in a directory that counts as down unless it has the marker or the files
+    /// of `owner`.
+    #[must_use]
+    pub fn directory_of(path: impl Into<PathBuf>, owner: StoreOwner) -> Self {
+        Self(LocationBackend::Directory(DirectoryLocation::new(path.into(), Some(owner))))
+    }
+
+    /// Makes a directory its owner's store. Call this only for a person's command. A bucket needs
+    /// no marker, because one that is gone does not look empty.
+    pub async fn create_store(&self) -> Result<(), StorageLocationError> {
+        match &self.0 {
+            LocationBackend::Directory(directory) => directory.mark().await,
+            LocationBackend::Bucket(_) => Ok(()),
+        }
     }
 
     /// Makes the files that [`StorageLocation::write`] creates in a directory readable by their

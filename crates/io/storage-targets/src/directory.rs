@@ -1,5 +1,6 @@
 //! Stores backups in a directory, on this machine or on a network share.
 
+mod marker;
 mod threads;
 
 use std::{
@@ -7,12 +8,17 @@ use std::{
     io::{self, Read as _, Seek as _, SeekFrom, Write as _},
     os::unix::fs::{DirBuilderExt as _, PermissionsExt as _},
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use futures::{StreamExt as _, stream};
 use strongroom_files::{FilePrivacy, OutputTarget, OverwritePolicy, WriteError};
 
-use self::threads::{DirectoryThreads, OpenFile};
+pub use self::marker::StoreOwner;
+use self::{
+    marker::MarkedDirectory,
+    threads::{DirectoryThreads, OpenFile},
+};
 use crate::{
     archive::{FILES_MAX, FileChunks, LocationListing},
     error::StorageLocationError,
@@ -27,34 +33,64 @@ pub(crate) struct DirectoryLocation {
     path: PathBuf,
     pub(crate) privacy: FilePrivacy,
     threads: DirectoryThreads,
+    guard: StoreGuard,
+}
+
+/// Keeps a cluster from using a directory that is not its store. The command line has no such check.
+#[derive(Clone)]
+struct StoreGuard(Option<Arc<MarkedDirectory>>);
+
+impl StoreGuard {
+    /// Runs `work`, and fails unless the directory was the cluster's store all the while.
+    fn run<T>(
+        &self,
+        work: impl FnOnce() -> Result<T, StorageLocationError>,
+    ) -> Result<T, StorageLocationError> {
+        let Some(store) = &self.0 else { return work() };
+        let identity = store.require_store()?;
+        let done = work();
+        store.require_same(identity)?;
+        done
+    }
 }
 
 impl DirectoryLocation {
-    pub(crate) fn new(path: PathBuf) -> Self {
-        Self { threads: DirectoryThreads::of(&path), path, privacy: FilePrivacy::Owner }
+    pub(crate) fn new(path: PathBuf, owner: Option<StoreOwner>) -> Self {
+        let store = owner.map(|owner| Arc::new(MarkedDirectory { path: path.clone(), owner }));
+        let threads = DirectoryThreads::of(&path);
+        Self { threads, path, privacy: FilePrivacy::Owner, guard: StoreGuard(store) }
     }
 
     pub(crate) fn subfolder(&self, folder: &str) -> Self {
-        Self { path: self.path.join(folder), privacy: self.privacy, threads: self.threads.clone() }
+        let (threads, guard) = (self.threads.clone(), self.guard.clone());
+        Self { path: self.path.join(folder), privacy: self.privacy, threads, guard }
+    }
+
+    /// Leaves the owner's marker in the directory.
+    pub(crate) async fn mark(&self) -> Result<(), StorageLocationError> {
+        let Some(store) = self.guard.0.clone() else { return Ok(()) };
+        self.threads.run(move || store.mark()).await?
     }
 
     /// Opens a temporary file for a backup that will be named `name`. That name must be free.
     pub(crate) async fn begin_file(&self, name: &str) -> Result<PendingFile, StorageLocationError> {
-        let path = self.path.join(name);
+        let (folder, file_name, guard) = (self.path.clone(), name.to_owned(), self.guard.clone());
         let begun = self.threads.open(move || {
-            let mut target =
-                OutputTarget::open(&path, FilePrivacy::Owner, OverwritePolicy::Refuse)?;
-            let file = target.writer()?;
-            Ok::<_, WriteError>((Some(target), file))
+            guard.run(|| {
+                let path = folder.join(&file_name);
+                let opened = OutputTarget::open(&path, FilePrivacy::Owner, OverwritePolicy::Refuse)
+                    .and_then(|mut target| Ok((target.writer()?, target)));
+                let (file, target) = opened.map_err(|error| match error {
+                    WriteError::Io { source, .. } if source.kind() == io::ErrorKind::NotFound => {
+                        let missing = format!("the directory {} does not exist", folder.display());
+                        StorageLocationError::File(io::Error::other(missing))
+                    }
+                    error => to_location_error(&file_name, error),
+                })?;
+                Ok((Some(target), file))
+            })
         });
-        let file = begun.await?.map_err(|error| match error {
-            WriteError::Io { source, .. } if source.kind() == io::ErrorKind::NotFound => {
-                let missing = format!("the directory {} does not exist", self.path.display());
-                StorageLocationError::File(io::Error::other(missing))
-            }
-            error => to_location_error(name, error),
-        })?;
-        Ok(PendingFile { file, name: name.to_owned() })
+        Ok(PendingFile { file: begun.await??, name: name.to_owned(), guard: self.guard.clone() })
     }
 
     /// Writes a whole file durably, and first creates the subfolders in `name`.
@@ -65,38 +101,41 @@ impl DirectoryLocation {
         overwrite: OverwritePolicy,
     ) -> Result<(), StorageLocationError> {
         let (mut folder, name) = (self.path.clone(), name.to_owned());
-        let privacy = self.privacy;
+        let (privacy, guard) = (self.privacy, self.guard.clone());
         self.threads
             .run(move || {
-                // Create only the subfolders. If the location itself is missing, its disk may not be
-                // mounted.
-                for part in Path::new(&name).parent().into_iter().flatten() {
-                    match create_folder(&folder.join(part), privacy) {
-                        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-                        created => created.and_then(|()| fs::File::open(&folder)?.sync_all()),
+                guard.run(|| {
+                    // Create only the subfolders. If the location itself is missing, its disk may not be
+                    // mounted.
+                    for part in Path::new(&name).parent().into_iter().flatten() {
+                        match create_folder(&folder.join(part), privacy) {
+                            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+                            created => created.and_then(|()| fs::File::open(&folder)?.sync_all()),
+                        }
+                        .map_err(|error| {
+                            StorageLocationError::from_io(&folder.display().to_string(), error)
+                        })?;
+                        folder.push(part);
                     }
-                    .map_err(|error| {
-                        StorageLocationError::from_io(&folder.display().to_string(), error)
-                    })?;
-                    folder.push(part);
-                }
-                let path = folder.join(Path::new(&name).file_name().unwrap_or_default());
-                let target = OutputTarget::open(&path, privacy, overwrite);
-                target
-                    .and_then(|target| target.write(&content))
-                    .map_err(|error| to_location_error(&name, error))
+                    let path = folder.join(Path::new(&name).file_name().unwrap_or_default());
+                    let target = OutputTarget::open(&path, privacy, overwrite);
+                    target
+                        .and_then(|target| target.write(&content))
+                        .map_err(|error| to_location_error(&name, error))
+                })
             })
             .await?
     }
 
     /// Lists the files and folders that are not hidden and whose names sort after `after`.
     pub(crate) async fn list(&self, after: &str) -> Result<LocationListing, StorageLocationError> {
-        let path = self.path.clone();
-        let after = after.to_owned();
-        let listed = self.threads.run(move || list_directory(&path, &after)).await?;
-        listed.map_err(|error| {
-            StorageLocationError::from_io(&self.path.display().to_string(), error)
-        })?
+        let (path, after, guard) = (self.path.clone(), after.to_owned(), self.guard.clone());
+        let list = move || {
+            list_directory(&path, &after).map_err(|error| {
+                StorageLocationError::from_io(&path.display().to_string(), error)
+            })?
+        };
+        self.threads.run(move || guard.run(list)).await?
     }
 
     /// Streams a file's bytes from offset `from`, and at most `length` of them if that is set.
@@ -106,13 +145,16 @@ impl DirectoryLocation {
         from: u64,
         length: Option<u64>,
     ) -> Result<FileChunks, StorageLocationError> {
-        let path = self.path.join(name);
-        let opened = self.threads.open(move || {
+        let (path, name, guard) = (self.path.join(name), name.to_owned(), self.guard.clone());
+        let open = move || {
             let mut file = fs::File::open(path)?;
             file.seek(SeekFrom::Start(from))?;
             Ok(file.take(length.unwrap_or(u64::MAX)))
+        };
+        let opened = self.threads.open(move || {
+            guard.run(|| open().map_err(|error| StorageLocationError::from_io(&name, error)))
         });
-        let file = opened.await?.map_err(|error| StorageLocationError::from_io(name, error))?;
+        let file = opened.await??;
         let chunks = stream::try_unfold(file, move |file| async move {
             let read = file.run(|file| {
                 let mut chunk = Vec::new();
@@ -125,9 +167,11 @@ impl DirectoryLocation {
     }
 
     pub(crate) async fn delete_file(&self, name: &str) -> Result<(), StorageLocationError> {
-        let path = self.path.join(name);
-        let deleted = self.threads.run(move || fs::remove_file(path)).await?;
-        deleted.map_err(|error| StorageLocationError::from_io(name, error))
+        let (path, name, guard) = (self.path.join(name), name.to_owned(), self.guard.clone());
+        let delete = move || {
+            fs::remove_file(path).map_err(|error| StorageLocationError::from_io(&name, error))
+        };
+        self.threads.run(move || guard.run(delete)).await?
     }
 }
 
@@ -181,6 +225,7 @@ pub(crate) struct PendingFile {
     file: OpenFile<(Option<OutputTarget>, fs::File)>,
     /// The backup's final file name, for error messages.
     name: String,
+    guard: StoreGuard,
 }
 
 impl PendingFile {
@@ -193,10 +238,14 @@ impl PendingFile {
 
     /// Flushes the temporary file, and stores it durably under the backup's name.
     pub(crate) async fn finish(&mut self) -> Result<(), StorageLocationError> {
-        let persist =
-            self.file.run(|(target, _)| target.take().map_or(Ok(()), OutputTarget::persist));
-        let persisted = persist.await?;
-        persisted.map_err(|error| to_location_error(&self.name, error))
+        let (name, guard) = (self.name.clone(), self.guard.clone());
+        let persist = self.file.run(move |(target, _)| {
+            guard.run(|| {
+                let persisted = target.take().map_or(Ok(()), OutputTarget::persist);
+                persisted.map_err(|error| to_location_error(&name, error))
+            })
+        });
+        persist.await?
     }
 }
 

@@ -1,6 +1,6 @@
 //! Errors of storage locations, and how an object store's errors are shown to users.
 
-use std::{error::Error, io};
+use std::{error::Error, io, path::PathBuf};
 
 use strongroom_backup_format::BackupDamage;
 
@@ -18,6 +18,19 @@ pub enum StorageLocationError {
     /// There is no such file.
     #[error("{name} does not exist")]
     NotFound { name: String },
+    /// A cluster's directory does not exist.
+    #[error(
+        "the directory {} does not exist: mount it, or create it and set it as the destination again",
+        path.display()
+    )]
+    NoDirectory { path: PathBuf },
+    /// A cluster's directory has neither its marker nor its files.
+    #[error(
+        "the directory {} has nothing of this cluster, so its share may not be mounted: mount it. To \
+         begin anew in this directory, set it as the destination again",
+        path.display()
+    )]
+    NotAStore { path: PathBuf },
     /// The location has more files than a listing may contain.
     #[error("there are more than {max} files: give the backups a place of their own")]
     TooMany {

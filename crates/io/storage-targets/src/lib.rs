@@ -40,6 +40,7 @@ pub use access::{
 pub use archive::{FileChunks, PutBackupError, StorageLocation, UnconfirmedBackup};
 pub use audit_log::{AuditArchiveError, AuditLogArchive, VerifiedAuditArchive};
 pub use check::{BackupStreamVerifier, VerifiedBackup};
+pub use directory::StoreOwner;
 pub use error::StorageLocationError;
 pub use head::{BackupHead, ListedFile};
 pub use segments::{SegmentError, SegmentFile, SegmentFolder, SegmentList};

@@ -6,6 +6,7 @@ mod recovery;
 
 use std::collections::BTreeSet;
 
+use strongroom_base::fields;
 use strongroom_model::{self as model, AcceptedRisks, ClusterInfo, DecisionContext, ReadError};
 use strongroom_node::{
     commit::internal_transactions, core::NodeCore, membership::installation::id,
@@ -46,15 +47,15 @@ const fn restricted_checklist_item(
 /// The production checklist. Risks of losing keys come first, then risks of leaking them, then
 /// risks of an outage.
 static CHECKLIST: [ChecklistItem; 19] = [
-    public_checklist_item("backups", cluster::check_backups_scheduled),
+    public_checklist_item(fields::RISK_NO_BACKUPS, cluster::check_backups_scheduled),
     public_checklist_item(id::BACKUP_SITE, cluster::check_backup_site),
-    public_checklist_item("new-keys", cluster::check_new_material_held),
+    public_checklist_item(fields::RISK_NEW_KEYS, cluster::check_new_material_held),
     public_checklist_item("threshold", cluster::check_share_threshold),
     public_checklist_item("unverified-shares", cluster::check_shares_verified),
     public_checklist_item("holder-files", cluster::check_holder_files),
     restricted_checklist_item(id::UNSEALER_KEY, access::check_unsealer_key_location),
     restricted_checklist_item(id::CA_KEY, access::check_ca_key_location),
-    restricted_checklist_item("all-keys", access::check_access_to_all_keys),
+    restricted_checklist_item(fields::RISK_ALL_KEYS, access::check_access_to_all_keys),
     restricted_checklist_item("shared-administrator", access::check_shared_administrator),
     restricted_checklist_item("second-person", access::check_approval_rule),
     restricted_checklist_item(strongroom_wire::APPROVERS_RISK_ID, access::check_approvers),

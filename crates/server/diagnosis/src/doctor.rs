@@ -360,7 +360,7 @@ fn check_new_keys_backed_up(core: &NodeCore, has_timely_backups: bool) -> Option
         ));
     }
     // Until the next backup is overdue, the production checklist reports this risk instead.
-    let advice = "set the schedule with --continuous and --hold-new-material: `strongroom backup schedule set --help`";
+    let advice = "run `strongroom backup schedule set PLACE --continuous`";
     Some(finding("new keys", message, are_stored || has_timely_backups, advice))
 }
 

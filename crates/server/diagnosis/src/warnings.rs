@@ -151,7 +151,7 @@ fn machine_warnings(core: &NodeCore) -> Vec<(Kind, String)> {
         ),
         LocationAccess::Lacking | LocationAccess::Forbidden => Some(
             "it can't write to the place of the backups or of the audit archive: allow it in \
-             [backup] or [audit], and mount a directory for writing",
+             [backup] or [audit], and mount the directory that has the cluster's files for writing",
         ),
     };
     all.extend(location_problem.map(|it| (Kind::BackupDirectory, it.to_owned())));
@@ -201,13 +201,10 @@ fn backup_location_warnings(progress: &BackupProgress) -> Vec<(Kind, String)> {
     warnings
 }
 
-/// Returns a warning for operators if continuous backup fails, has a gap, awaits its first backup,
-/// or was paused by a restore.
+/// Returns a warning for operators if continuous backup fails, has a gap, or awaits its first backup.
 fn continuous_backup_warning(progress: &BackupProgress) -> Option<String> {
     if !progress.is_copying_log() {
-        let message = "since the restore, the log is not copied and new key material is not held: \
-                       set the schedule of backups again";
-        return progress.options.continuous.then(|| message.to_owned());
+        return None;
     }
     let problem = match progress.extra_backup {
         _ if progress.failing => "the log can't be copied",
@@ -223,7 +220,7 @@ fn continuous_backup_warning(progress: &BackupProgress) -> Option<String> {
 
 /// Returns the conditions that cause a warning for as long as they hold: the kind, whether it holds
 /// now, and the message.
-fn warning_conditions(core: &NodeCore) -> [(Kind, bool, &'static str); 16] {
+fn warning_conditions(core: &NodeCore) -> [(Kind, bool, &'static str); 17] {
     let (backups, audit) = (core.monitoring.sample().backups, core.monitoring.sample().audit);
     [
         (
@@ -263,7 +260,7 @@ fn warning_conditions(core: &NodeCore) -> [(Kind, bool, &'static str); 16] {
         (
             Kind::AuditRetention,
             audit.is_paused,
-            "retention or archive of the audit log were paused by the restore: set them again",
+            "retention or archive of the audit log were paused by the restore: see `strongroom audit retention show`",
         ),
         (
             Kind::BackupFailing,
@@ -274,6 +271,15 @@ fn warning_conditions(core: &NodeCore) -> [(Kind, bool, &'static str); 16] {
             Kind::BackupFailing,
             backups.is_paused,
             "scheduled backups were paused by the restore: set the schedule again",
+        ),
+        (
+            Kind::BackupsRequired,
+            // An operator checks the status right after deciding, so don't wait for the next sample.
+            backups.blocks_new_keys
+                && strongroom_jobs::backup::sample_schedule(core)
+                    .is_some_and(|it| it.blocks_new_keys),
+            "no key can be created, imported or rotated without backups: run `strongroom backup schedule \
+             set PLACE`, or `strongroom doctor accept backups --reason TEXT`",
         ),
         (
             Kind::BackupNeedsEarlierShares,

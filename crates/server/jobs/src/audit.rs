@@ -142,10 +142,14 @@ async fn archive_and_prune_audit_log(
         *archiver = Archiver::default();
         return Ok(RetentionProgress::None);
     };
+    let first_unarchived = window::first_unarchived(&core.replica.state.latest())?;
+    if commit(core, |ctx| model::adopt_backup_location(ctx, first_unarchived)).await? {
+        return Ok(RetentionProgress::Some);
+    }
     let due = pruning::prunable_end(core, &retention).await?;
     let archived =
         !planted(PlantedBug::PrunedBeforeArchived) && archiver.step(core, &retention, due).await?;
-    let discards = retention.active_pruning().is_some_and(|(_, discards)| discards);
+    let discards = retention.discards();
     let end = if discards { due } else { archiver.verified_end() };
     let pruned = pruning::prune_batch(core, &retention, end).await?;
     // Prune everything that was just read back from the archive, or it would have to be read again.

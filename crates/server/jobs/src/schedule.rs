@@ -164,11 +164,21 @@ impl DueTasksPass {
         else {
             return Ok(false);
         };
-        if hold::is_hold_enabled(core) && tasks.iter().any(|(task, _)| *task == KeyTask::RotateKey)
+        let rotates = tasks.iter().any(|(task, _)| *task == KeyTask::RotateKey);
+        let mut postpone_rotations = || {
+            core.monitoring.warnings.failed(Kind::RotationPostponed);
+            tasks.retain(|(task, _)| *task != KeyTask::RotateKey);
+        };
+        if rotates
+            && hold::missing_backups(core, &secrets)
+                .map_err(InternalTransactionError::from)?
+                .is_some()
         {
+            postpone_rotations();
+        } else if rotates && hold::is_hold_enabled(core) {
             match self.backup_location_works {
                 Some(true) => self.backup_location_works = None,
-                Some(false) => tasks.retain(|(task, _)| *task != KeyTask::RotateKey),
+                Some(false) => postpone_rotations(),
                 None => {
                     drop(secrets);
                     let deadline = Instant::now() + internal_transactions::COMMIT_TIMEOUT;
@@ -294,6 +304,9 @@ fn report_completed_tasks(monitoring: &MonitoringParts, done: &[Operation]) {
         if count > 0 {
             monitoring.metrics.tasks.done(task, count);
             tracing::info!(task = task.name(), count, "scheduled tasks are done");
+            if task == KeyTask::RotateKey {
+                monitoring.warnings.succeeded(Kind::RotationPostponed);
+            }
         }
     }
 }

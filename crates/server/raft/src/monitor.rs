@@ -38,6 +38,8 @@ pub(crate) struct MonitorLimits {
     pub(crate) keep_after_snapshot: u64,
 }
 
+/// A log of this size causes no snapshot, however full the disk is.
+const SMALL_LOG_BYTES: u64 = 16 << 20;
 /// While members catch up, purging is held back until the log reaches this multiple of `log_bytes`.
 const CATCH_UP_LOG_SIZE_FACTOR: u64 = 2;
 
@@ -93,7 +95,9 @@ impl RaftMonitor {
                 continue;
             }
             let due = snapshot_at.is_none_or(|at| at.elapsed() >= SNAPSHOT_INTERVAL_MIN);
-            if due && log_bytes > self.limits.log_bytes && self.snapshot_helps(&status) {
+            // On a small disk, the log must not take the room that the state needs.
+            let room = self.observer.spare_disk_bytes().max(SMALL_LOG_BYTES);
+            if due && log_bytes > self.limits.log_bytes.min(room) && self.snapshot_helps(&status) {
                 snapshot_at = Some(Instant::now());
                 tracing::info!(log_bytes, "the Raft log is large; taking a snapshot");
                 // An error means that the core has stopped, which the next check detects.

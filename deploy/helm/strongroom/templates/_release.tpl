@@ -88,7 +88,7 @@ secret: { name: {{ include "strongroom.name" . }}-front, items: [{ key: ca.crt, 
   {{- if and (hasPrefix "/" .destination) (not .existingClaim) }}{{ fail "backups in a directory need backup.existingClaim" }}{{ end -}}
   {{- if and (hasPrefix "s3:" .destination) (not .credentialsSecret) }}{{ fail "backups in a bucket need backup.credentialsSecret" }}{{ end -}}
   {{- if and (not .destination) (or .store .existingClaim .continuous .keepLog) }}{{ fail "backup.destination is missing" }}{{ end -}}
-  {{- if and .holdNewMaterial (not .continuous) }}{{ fail "backup.holdNewMaterial needs backup.continuous" }}{{ end -}}
+  {{- if and .holdNewMaterial (hasKey . "continuous") (not .continuous) }}{{ fail "backup.holdNewMaterial needs backup.continuous" }}{{ end -}}
   {{- $backups := pick . "destination" "every" "keep" "store" "continuous" -}}
   {{- if hasKey . "holdNewMaterial" }}{{ $_ := set $backups "hold_new_material" .holdNewMaterial }}{{ end -}}
   {{- with .keepLog }}{{ $_ := set $backups "keep_log" . }}{{ end -}}
@@ -102,5 +102,9 @@ secret: { name: {{ include "strongroom.name" . }}-front, items: [{ key: ca.crt, 
 {{- range $key, $_ := $cluster -}}
   {{- if hasKey ($.Values.apply.cluster | default dict) $key }}{{ fail (printf "apply.cluster.%s is also set by backup or audit" $key) }}{{ end -}}
 {{- end -}}
-{{- toJson (merge (deepCopy .Values.apply) (ternary (dict "cluster" $cluster) dict (not (empty $cluster)))) -}}
+{{- $file := merge (deepCopy .Values.apply) (ternary (dict "cluster" $cluster) dict (not (empty $cluster))) -}}
+{{- if not (or (dig "cluster" "backups" "" $file) (dig "cluster" "accepted_risks" "backups" "" $file)) -}}
+  {{- fail "keys would be lost with the volumes: set backup.destination, or give your reason to run without backups as apply.cluster.accepted_risks.backups" -}}
+{{- end -}}
+{{- toJson $file -}}
 {{- end }}

@@ -459,7 +459,9 @@ async fn complete_cluster_change<C: Calls>(
                 max_bytes: parts.number("max_bytes"),
                 discard_unarchived: parts.is_true("discard_unarchived"),
             };
-            calls.call(SetAuditRetentionRequest { retention: Some(retention) }).await?;
+            let use_default = parts.is_true("use_default");
+            let retention = (!use_default).then_some(retention);
+            calls.call(SetAuditRetentionRequest { retention, use_default }).await?;
         }
         Operation::SetBackupSchedule => {
             let back_up_now = parts.is_true("back_up_now");

@@ -302,7 +302,7 @@ impl<'a> PropertyGoal<'a> {
                 manual("`strongroom cluster migration` shows what is held back")
             }
             (P::AuditRetention, None) => {
-                review("audit retention set --keep-all", &[], REASON_CHANGES_SETTING)
+                review("audit retention set --default", &[], REASON_CHANGES_SETTING)
             }
             (P::AuditRetention, Some(wanted)) if self.differs_only_by_pause(wanted) => {
                 manual("pruning is paused: `strongroom status` says what resumes it")

@@ -26,6 +26,7 @@ use futures::{FutureExt as _, TryFutureExt as _, future::LocalBoxFuture};
 use serde::Serialize;
 use serde_json::Value;
 use strongroom_admin_workflows::{Calls as _, unmatched};
+use strongroom_base::fields::RISK_ALL_KEYS;
 use strongroom_client::{
     Client, Code, Error,
     proto::{self, Tag},
@@ -242,10 +243,22 @@ impl<'a> ApplyPlan<'a> {
             team_policies: <_>::default(),
         };
         let compared = async {
+            let Some(cluster) = &file.cluster else {
+                plan.plan_access(file).await?;
+                return plan.plan_keys(file).await;
+            };
+            // No key can be created until it has backups, or somebody has accepted that it has none.
+            plan.plan_audit_settings(cluster, environment).await?;
+            let sets_schedule = plan.plan_backup_schedule(cluster, environment).await?;
+            let risks = plan.compare_risks(cluster, sets_schedule).await?;
+            // This acceptance names the users of its moment, so it must follow those of the file.
+            let (late_risks, risks) = risks.into_iter().partition(|it| it.risk_id == RISK_ALL_KEYS);
+            plan.plan_risks(risks);
             plan.plan_access(file).await?;
             plan.plan_keys(file).await?;
-            let Some(cluster) = &file.cluster else { return Ok(()) };
-            plan.plan_settings(cluster, environment).await
+            plan.plan_risks(late_risks);
+            // The rule comes last, so that the file's other changes need no approval under it.
+            plan.plan_approval_rule(cluster).await
         };
         compared
             .await

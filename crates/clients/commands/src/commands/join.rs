@@ -193,9 +193,15 @@ fn plan_node(
         if args.host.is_empty() { own_address(&invitation.join)? } else { args.host.clone() };
     let host =
         hosts.first().map(|host| tls::without_brackets(host)).filter(|host| *host != "localhost");
-    let is_loopback =
-        host.is_none_or(|it| tls::is_loopback_address(&format!("{}:1", tls::bracketed(it))));
-    if is_loopback && !invitation.join.iter().all(|member| tls::is_loopback_address(member)) {
+    let is_loopback = host.is_none_or(|it| {
+        strongroom_base::fields::is_loopback_address(&format!("{}:1", tls::bracketed(it)))
+    });
+    if is_loopback
+        && !invitation
+            .join
+            .iter()
+            .all(|member| strongroom_base::fields::is_loopback_address(member))
+    {
         eprintln!(
             "warning: the new node gets a loopback address, at which members on other machines can't \
              reach it: name this machine with --host"

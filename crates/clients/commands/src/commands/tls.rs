@@ -287,7 +287,11 @@ fn issue_node_certificate(args: &NodeArgs, output: Output) -> anyhow::Result<()>
     let id = NodeId::new(args.id)?;
     let settings = args.place.settings(!args.join.is_empty(), "--join")?;
     let hosts = match args.addresses.as_slice() {
-        [] if args.join.iter().any(|member| !is_loopback_address(member)) => {
+        [] if args
+            .join
+            .iter()
+            .any(|member| !strongroom_base::fields::is_loopback_address(member)) =>
+        {
             bail!("the other nodes could not reach this one: name its host with --addresses")
         }
         hosts => hosts,
@@ -313,12 +317,6 @@ fn issue_node_certificate(args: &NodeArgs, output: Output) -> anyhow::Result<()>
         output.print_text(format!("configuration: {}", path.display()))?;
     }
     Ok(())
-}
-
-/// Returns whether the host in `HOST:PORT` is `localhost` or a loopback IP address.
-pub(super) fn is_loopback_address(address: &str) -> bool {
-    let host = without_brackets(address.rsplit_once(':').map_or(address, |(host, _)| host));
-    host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
 /// Issues or renews the certificate of a node or front.

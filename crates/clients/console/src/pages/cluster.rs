@@ -45,7 +45,14 @@ impl ClusterPage {
     /// Returns the backup schedule with which the form is filled in: the current one, or a default.
     fn schedule(&self) -> BackupSchedule {
         let current = self.backups.as_ref().and_then(|it| it.schedule.clone());
-        current.unwrap_or(BackupSchedule { every_hours: 24, keep: 30, ..<_>::default() })
+        let (continuous, hold_new_material) = (Some(true), Some(true));
+        current.unwrap_or(BackupSchedule {
+            every_hours: 24,
+            keep: 30,
+            continuous,
+            hold_new_material,
+            ..<_>::default()
+        })
     }
 
     /// Returns the object store settings with which the backup schedule's form is filled in.

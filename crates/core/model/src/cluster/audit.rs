@@ -33,23 +33,26 @@ use crate::{
 #[derive(Clone)]
 pub struct AuditRetentionState {
     /// The stored audit retention and archive settings, or `None` if they were never set.
-    settings_row: Option<FoundRow<AuditSettings>>,
+    pub(super) settings_row: Option<FoundRow<AuditSettings>>,
     /// The cluster's current history id, which changes with each restore.
     pub history: HistoryId,
+    /// Whether the migration has finished. The previous release has no default retention.
+    pub(super) is_migrated: bool,
 }
 
 impl AuditRetentionState {
     /// Reads the audit retention and archive settings into the decision's read set.
-    fn read(reader: &mut DecisionReader<'_>) -> Result<Self, ReadError> {
+    pub(crate) fn read(reader: &mut DecisionReader<'_>) -> Result<Self, ReadError> {
         Ok(Self {
             settings_row: reader.find(RowId::singleton())?,
             history: reader.ctx.cluster.history,
+            is_migrated: reader.ctx.cluster.is_migrated(),
         })
     }
 
     /// Returns a copy of the audit retention and archive settings to modify, or the defaults if
     /// none are stored.
-    fn settings(&self) -> AuditSettings {
+    pub(crate) fn settings(&self) -> AuditSettings {
         self.settings_row.as_ref().map(|row| row.duplicate()).unwrap_or_default()
     }
 
@@ -59,13 +62,14 @@ impl AuditRetentionState {
         self.settings_row.as_ref().map_or(Revision::ABSENT, FoundRow::revision)
     }
 
-    /// Returns the retention limits, and whether they are paused because the cluster was restored
-    /// after they were set.
+    /// Returns the retention limits that somebody has set, and whether they are paused because the
+    /// cluster was restored since.
     #[must_use]
     pub fn retention(&self) -> Option<(AuditRetentionLimits, bool)> {
         self.settings_row
             .as_ref()?
             .retention
+            .filter(|(retention, _)| !retention.keeps_all())
             .map(|(retention, set_in_history)| (retention, set_in_history != self.history))
     }
 
@@ -78,6 +82,18 @@ impl AuditRetentionState {
             .archive
             .as_ref()
             .map(|(archive, set_in_history)| (archive, *set_in_history != self.history))
+    }
+
+    /// Returns the archive, and then the earlier ones that still have events, the newest first.
+    pub fn readable_archives(&self) -> impl Iterator<Item = &AuditArchive> {
+        let earlier = self.settings_row.iter().flat_map(|row| &row.earlier_archives);
+        self.archive().map(|(archive, _)| archive).into_iter().chain(earlier)
+    }
+
+    /// Returns the first event that can be in a readable archive, or `u64::MAX` if there is none.
+    #[must_use]
+    pub fn first_archived(&self) -> u64 {
+        self.readable_archives().map(|it| it.first_sequence).min().unwrap_or(u64::MAX)
     }
 
     /// Returns why archiving is failing, or an empty string if it is not.
@@ -97,23 +113,27 @@ impl AuditRetentionState {
     /// removed.
     #[must_use]
     pub fn awaits_archive(&self) -> bool {
-        self.settings_row.as_ref().is_some_and(|row| row.awaits_archive && row.retention.is_some())
+        self.settings_row.as_ref().is_some_and(|row| row.awaits_archive)
+            && self.retention().is_some()
     }
 
-    /// Returns the retention limits by which events are pruned now, and whether unarchived events
-    /// may be pruned too. Returns `None` if nothing may be pruned.
+    /// Returns the limits that somebody has set, if events are pruned by them now.
     #[must_use]
-    pub fn active_pruning(&self) -> Option<(AuditRetentionLimits, bool)> {
-        let (retention, _) = self
-            .retention()
-            .filter(|(_, is_paused)| !is_paused && !self.is_forked() && !self.awaits_archive())?;
-        let may_discard = |(_, is_paused): (_, bool)| {
-            !is_paused && retention.discard_unarchived && !self.archive_problem().is_empty()
-        };
-        Some((
-            retention,
-            self.archive().is_none_or(may_discard) || planted(PlantedBug::PrunedBeforeArchived),
-        ))
+    pub fn explicit_limits_in_force(&self) -> Option<AuditRetentionLimits> {
+        let (retention, is_paused) = self.retention()?;
+        (!is_paused && !self.is_forked() && !self.awaits_archive()).then_some(retention)
+    }
+
+    /// Returns whether events beyond the limits are pruned although no archive has them. The
+    /// default retention never does that.
+    #[must_use]
+    pub fn discards(&self) -> bool {
+        self.explicit_limits_in_force().is_some_and(|retention| {
+            let may_discard = |(_, is_paused): (_, bool)| {
+                !is_paused && retention.discard_unarchived && !self.archive_problem().is_empty()
+            };
+            self.archive().is_none_or(may_discard) || planted(PlantedBug::PrunedBeforeArchived)
+        })
     }
 
     /// Returns the sequence number of the first event that the nodes must keep because a feed still
@@ -134,8 +154,8 @@ pub fn read_audit_retention_state(
     AuditRetentionState::read(&mut DecisionReader::for_cluster(ctx))
 }
 
-/// Sets how much of the audit log the nodes keep. `None` keeps everything. Only a change that can
-/// lose events sooner needs approval.
+/// Sets how much of the audit log the nodes keep. `None` returns to the default retention. Only a
+/// change that can prune events sooner needs approval.
 pub fn set_audit_retention(
     ctx: &DecisionContext<'_>,
     caller: &AuthenticatedCaller,
@@ -144,25 +164,27 @@ pub fn set_audit_retention(
     const OPERATION: Operation = Operation::SetAuditRetention;
     let text =
         |limit: Option<u64>| limit.map_or_else(|| "none".to_owned(), |limit| limit.to_string());
-    let values = [
+    let mut values = vec![
         ("max_age_seconds", text(requested.and_then(|it| it.max_age_ms).map(|ms| ms / 1000))),
         ("max_bytes", text(requested.and_then(|it| it.max_bytes))),
         ("discard_unarchived", requested.is_some_and(|it| it.discard_unarchived).to_string()),
     ];
+    values.extend(requested.is_none().then(|| ("use_default", true.to_string())));
     let event = EventDraft::by_caller(caller, OPERATION);
     let event = values.iter().fold(event, |event, (name, value)| event.parameter(*name, value));
     let mut reader = DecisionReader::for_caller(ctx, caller);
     let proof = or_refuse!(reader, event, permit_on_account(&mut reader, caller, OPERATION)?);
     let retention_state = AuditRetentionState::read(&mut reader)?;
-    let keeps_as_much = requested.is_none_or(|new| {
+    let keeps_as_much = requested.is_some_and(|new| {
         let is_higher =
             |new: Option<u64>, old: Option<u64>| new.unwrap_or(u64::MAX) >= old.unwrap_or(u64::MAX);
-        retention_state.retention().is_some_and(|(old, is_paused)| {
-            !is_paused
-                && is_higher(new.max_age_ms, old.max_age_ms)
-                && is_higher(new.max_bytes, old.max_bytes)
-                && (old.discard_unarchived || !new.discard_unarchived)
-        })
+        new.keeps_all()
+            || retention_state.retention().is_some_and(|(old, is_paused)| {
+                !is_paused
+                    && is_higher(new.max_age_ms, old.max_age_ms)
+                    && is_higher(new.max_bytes, old.max_bytes)
+                    && (old.discard_unarchived || !new.discard_unarchived)
+            })
     });
     let request = ChangeRequest::new(OPERATION);
     let request = values.iter().fold(request, |request, (name, value)| request.with(name, value));
@@ -173,14 +195,15 @@ pub fn set_audit_retention(
     }
     let mut writer = reader.finish_reading(proof);
     let retention = requested.map(|retention| (retention, retention_state.history));
-    let mut settings = AuditSettings { retention, ..retention_state.settings() };
+    let mut settings =
+        AuditSettings { retention, prunes_only_for_space: false, ..retention_state.settings() };
     settings.awaits_archive &= !requested.is_some_and(|retention| retention.discard_unarchived);
     writer.put(RowId::singleton(), settings);
     Ok(writer.allow(event, ()))
 }
 
-/// Sets the audit archive, or removes it with `None`. An archive that replaces another must already
-/// contain the other's files.
+/// Sets the audit archive, or removes it with `None`. An archive that replaces one which somebody
+/// has set must already contain the other's files.
 pub fn set_audit_archive(
     ctx: &DecisionContext<'_>,
     caller: &AuthenticatedCaller,
@@ -198,21 +221,14 @@ pub fn set_audit_archive(
     if let Err(refusal) = require_approval(&mut reader, caller, request)? {
         return Ok(reader.refuse(event, refusal));
     }
-    let archive = requested.map(|requested| {
-        let first_sequence = retention_state
-            .archive()
-            .map_or(requested.first_sequence, |(earlier, _)| earlier.first_sequence);
-        (AuditArchive { first_sequence, ..requested.duplicate() }, retention_state.history)
-    });
-    let before = retention_state.settings();
-    let awaits_archive = requested.is_none()
-        && (before.awaits_archive || before.archive.is_some())
-        && !before.retention.is_some_and(|(retention, _)| retention.discard_unarchived);
+    let mut settings = retention_state.settings();
+    settings.awaits_archive = requested.is_none()
+        && (settings.awaits_archive || settings.archive.is_some())
+        && !settings.retention.is_some_and(|(retention, _)| retention.discard_unarchived);
+    settings.declines_default_archive = requested.is_none();
+    settings.replace_archive(requested.map(|it| (it.duplicate(), retention_state.history)));
     let mut writer = reader.finish_reading(proof);
-    writer.put(
-        RowId::singleton(),
-        AuditSettings { archive, problem: String::new(), awaits_archive, ..before },
-    );
+    writer.put(RowId::singleton(), settings);
     Ok(writer.allow(event, ()))
 }
 
@@ -290,9 +306,10 @@ pub fn record_pruned(
     (events, root): (Range<u64>, &str),
     is_archived: bool,
 ) -> Result<Option<Decision>, ReadError> {
-    let is_allowed = retention_state.active_pruning().is_some_and(|(_, discards)| {
-        discards || (is_archived && retention_state.archive_problem().is_empty())
-    });
+    let has_limits = retention_state.explicit_limits_in_force().is_some()
+        || retention_state.is_default_in_force();
+    let is_allowed = retention_state.discards()
+        || (has_limits && is_archived && retention_state.archive_problem().is_empty());
     let kind = if is_archived { AuditStepKind::Prune } else { AuditStepKind::Discard };
     let event = EventDraft::by_cluster(Operation::PruneEvents).parameter("root", root);
     let event = event.fact(AuditFact::Number(FactName::Archived, is_archived.into()));

@@ -36,6 +36,12 @@ pub struct ContinuousBackupOptions {
     pub keep_log_hours: Option<u32>,
 }
 
+impl ContinuousBackupOptions {
+    /// The options of a new schedule, with which no key that was used can be lost.
+    pub(super) const SAFE: Self =
+        Self { continuous: true, hold_new_material: true, keep_log_hours: None };
+}
+
 /// The newest backup that the cluster wrote to the current backup location. A restore starts from
 /// it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -88,6 +94,9 @@ pub struct BackupProgress {
     /// Key material written up to this log index is not held. The index never decreases, so a key
     /// in use stays usable.
     pub released: LogIndex,
+    /// Whether the migration has turned the hold on, and no segment has been read back since. The
+    /// hold waits for that, because nobody has tested whether the location takes segments.
+    pub hold_awaits_segment: bool,
     /// Whether copying the log is failing.
     pub failing: bool,
     /// The last log index of the newest backup that was created manually or that was restored.
@@ -111,7 +120,7 @@ impl BackupProgress {
     /// Returns whether key material written after [`BackupProgress::released`] is held back.
     #[must_use]
     pub fn holds_new_material(&self) -> bool {
-        self.is_copying_log() && self.options.hold_new_material
+        self.is_copying_log() && self.options.hold_new_material && !self.hold_awaits_segment
     }
 
     /// Returns whether an unbroken chain of copied entries leads from a backup to the last copied
@@ -175,7 +184,7 @@ impl BackupProgress {
     }
 
     /// Reads the record into the decision's read set, as [`BackupProgress::write`] requires.
-    pub(super) fn read(reader: &mut DecisionReader<'_>) -> Result<Self, ReadError> {
+    pub(crate) fn read(reader: &mut DecisionReader<'_>) -> Result<Self, ReadError> {
         let (revision, progress) = Self::peek(reader.ctx)?;
         reader.expect_plain(PlainName::BackupProgress, revision);
         Ok(progress)
@@ -217,6 +226,7 @@ impl BackupProgress {
             saved: self.newest_backup_index.0,
             restorable: self.restorable.0,
             released: self.released.0,
+            hold_awaits_segment: self.hold_awaits_segment,
             failing: self.failing,
             extra_backup: self.extra_backup.map_or(0, |cause| cause as u32),
             forget_through: forget_through.0,
@@ -277,6 +287,7 @@ impl BackupProgress {
             newest_backup_index: LogIndex(record.saved.max(restored)),
             restorable: LogIndex(record.restorable),
             released: LogIndex(record.released),
+            hold_awaits_segment: record.hold_awaits_segment,
             failing: record.failing,
             manual_backup_index: LogIndex(
                 record.saved_by_hand.unwrap_or(beyond_schedule).max(restored),

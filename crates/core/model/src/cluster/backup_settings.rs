@@ -20,8 +20,13 @@ use crate::{
     },
 };
 
+/// The interval between the backups of a new schedule, in hours.
+const EVERY_HOURS_DEFAULT: u32 = 24;
+/// The number of backups that a new schedule keeps.
+const KEEP_DEFAULT: u32 = 30;
+
 /// A request to change some settings of the backup schedule. A field that is `None` keeps its
-/// current value.
+/// current value, or gets its default if there is no schedule yet.
 pub struct UpdateBackupSchedule {
     /// The interval between backups, in hours.
     pub every_hours: Option<u32>,
@@ -30,7 +35,7 @@ pub struct UpdateBackupSchedule {
     /// The backup location. The stored credentials are never reused for another location.
     pub destination: Option<String>,
     /// New credentials for the object store. An empty endpoint, region or CA keeps its current
-    /// value.
+    /// value if the destination stays the same.
     pub store: Option<ObjectStoreAccess>,
     /// The changes to the continuous backup options.
     pub log: ContinuousBackupUpdate,
@@ -106,9 +111,11 @@ pub fn update_backup_schedule(
 ) -> Result<DecisionOutcome<BackupScheduleChange>, ReadError> {
     let mut reader = DecisionReader::for_caller(ctx, caller);
     let present = reader.find::<BackupSchedule>(RowId::singleton())?;
-    // Changing one setting must not make a restored cluster resume writing to the original's backup
+    // Only naming the destination makes a restored cluster resume writing to the original's backup
     // location.
-    let Some(present) = present.filter(|present| present.history == ctx.cluster.history) else {
+    let in_force = present.as_deref().filter(|present| present.history == ctx.cluster.history);
+    let Some(destination) = update.destination.as_ref().or(in_force.map(|it| &it.destination))
+    else {
         let event = EventDraft::by_caller(caller, Operation::SetBackupSchedule);
         or_refuse!(
             reader,
@@ -120,9 +127,13 @@ pub fn update_backup_schedule(
         return Ok(reader.refuse(event, Refusal::invalid("update", problem)));
     };
 
-    let kept = present.store.as_ref().filter(|_| update.destination.is_none());
-    let mut store = update.store.as_ref().or(kept).map(ObjectStoreAccess::duplicate);
-    if let (Some(new), Some(old)) = (&mut store, &present.store) {
+    // A new destination inherits nothing, or its credentials would be sent to the old endpoint.
+    let same_destination = present
+        .as_deref()
+        .filter(|it| it.destination.trim_end_matches('/') == destination.trim_end_matches('/'));
+    let old_store = same_destination.and_then(|it| it.store.as_ref());
+    let mut store = update.store.as_ref().or(old_store).map(ObjectStoreAccess::duplicate);
+    if let (Some(new), Some(old)) = (&mut store, old_store) {
         let fields = [
             (&mut new.endpoint, &old.endpoint),
             (&mut new.region, &old.region),
@@ -132,10 +143,13 @@ pub fn update_backup_schedule(
             new.clone_from(old);
         }
     }
+    let (every_hours, keep) = present
+        .as_deref()
+        .map_or((EVERY_HOURS_DEFAULT, Some(KEEP_DEFAULT)), |it| (it.every_hours, it.keep));
     let request = SetBackupSchedule {
-        every_hours: update.every_hours.unwrap_or(present.every_hours),
-        keep: update.keep.or(present.keep).filter(|keep| *keep > 0),
-        destination: update.destination.as_ref().unwrap_or(&present.destination).clone(),
+        every_hours: update.every_hours.unwrap_or(every_hours),
+        keep: update.keep.or(keep).filter(|keep| *keep > 0),
+        destination: same_destination.map_or(destination, |it| &it.destination).clone(),
         store,
         log: update.log,
     };

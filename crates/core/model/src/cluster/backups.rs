@@ -4,7 +4,7 @@
 //! row, so that every node knows it and a new leader continues where the old one stopped.
 
 use strongroom_audit::{Operation, Reason};
-use strongroom_base::{LogIndex, NodeId, SealEpoch, UnixMillis};
+use strongroom_base::{LogIndex, NodeId, SealEpoch, UnixMillis, fields::RISK_NO_BACKUPS};
 
 use crate::{
     access::{
@@ -16,6 +16,7 @@ use crate::{
         backup_progress::{BackupProgress, BaseBackup, ContinuousBackupOptions},
         backup_settings::BackupScheduleChange,
         log_copy::ContinuousBackupUpdate,
+        risks::read_accepted_risks,
     },
     decision::{ApprovalStatus, Decision, DecisionOutcome, DecisionReader, ReadOutcome, or_refuse},
     decision_context::DecisionContext,
@@ -76,13 +77,15 @@ pub(super) fn decide_backup_schedule(
     let event = EventDraft::by_caller(caller, operation)
         .parameter(DESTINATION_PARAMETER, &request.destination);
     let proof = or_refuse!(reader, event, permit_on_account(&mut reader, caller, operation)?);
-    let progress = BackupProgress::read(&mut reader)?;
-    let options_before = progress.options;
+    let mut progress = BackupProgress::read(&mut reader)?;
+    let earlier = reader.find::<BackupSchedule>(RowId::singleton())?;
+    let options_before =
+        if earlier.is_some() { progress.options } else { ContinuousBackupOptions::SAFE };
     let options = match request.log.applied_to(options_before) {
         Ok(options) => options,
         Err(refusal) => return Ok(reader.refuse(event, refusal)),
     };
-    let values = options.named_values(options_before);
+    let values = options.named_values();
     let event = values.iter().fold(event, |event, (name, value)| event.parameter(*name, value));
 
     let new_schedule = || BackupSchedule {
@@ -94,7 +97,7 @@ pub(super) fn decide_backup_schedule(
         history: ctx.cluster.history,
     };
     let schedule = new_schedule();
-    let earlier = reader.find::<BackupSchedule>(RowId::singleton())?;
+    let decides_hold = request.log.hold_new_material.is_some() || !options.hold_new_material;
     let change = BackupScheduleChange {
         before: earlier.clone(),
         after: new_schedule(),
@@ -131,7 +134,15 @@ pub(super) fn decide_backup_schedule(
     {
         return Ok(reader.refuse(event, refusal));
     }
+    let mut risks = read_accepted_risks(&mut reader)?;
     let mut writer = reader.finish_reading(proof);
+    // The decision to run without backups must not outlive the schedule that replaces it.
+    if risks.0.remove(RISK_NO_BACKUPS).is_some() {
+        writer.put(RowId::singleton(), risks);
+    }
+    if progress.hold_awaits_segment && (decides_hold || !is_same_location) {
+        (progress.hold_awaits_segment, progress.released) = (false, writer.decided_at());
+    }
     progress.write_options(&mut writer, options, ctx.cluster.history, is_same_location);
     writer.put(RowId::singleton(), schedule);
     writer.put(RowId::singleton(), runs);
@@ -215,7 +226,8 @@ pub fn remove_backup_schedule(
         reader.set_approval(ApprovalStatus::NotRequired);
     }
     let schedule = schedule.is_some();
-    let progress = BackupProgress::read(&mut reader)?;
+    let mut progress = BackupProgress::read(&mut reader)?;
+    progress.hold_awaits_segment = false;
     let mut writer = reader.finish_reading(proof);
     progress.write_options(
         &mut writer,

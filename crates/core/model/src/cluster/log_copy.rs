@@ -17,8 +17,11 @@ use crate::{
     rows::{BackupRuns, BackupSchedule, read::ReadError, tables::RowId},
 };
 
+/// How long the log is kept if the migration starts to copy it. Nobody has planned room for more.
+const MIGRATED_KEEP_LOG_HOURS: u32 = 48;
+
 /// A request's changes to the continuous backup options. An option that is `None` keeps its current
-/// value.
+/// value, except that the hold is turned on and off together with copying.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ContinuousBackupUpdate {
     /// Whether the leader copies the Raft log to the backup location.
@@ -36,9 +39,11 @@ impl ContinuousBackupUpdate {
         self,
         before: ContinuousBackupOptions,
     ) -> Result<ContinuousBackupOptions, Refusal> {
+        let continuous = self.continuous.unwrap_or(before.continuous);
+        let usual_hold = continuous && (before.hold_new_material || !before.continuous);
         let after = ContinuousBackupOptions {
-            continuous: self.continuous.unwrap_or(before.continuous),
-            hold_new_material: self.hold_new_material.unwrap_or(before.hold_new_material),
+            continuous,
+            hold_new_material: self.hold_new_material.unwrap_or(usual_hold),
             keep_log_hours: self
                 .keep_log_hours
                 .or(before.keep_log_hours)
@@ -70,13 +75,9 @@ impl ContinuousBackupOptions {
             || hours(self) < hours(before)
     }
 
-    /// Returns the options as names and values, for the audit event and for an approver. Empty if
-    /// the options are and were at their defaults.
-    pub(super) fn named_values(self, before: Self) -> Vec<(&'static str, String)> {
-        if self == Self::default() && before == self {
-            return Vec::new();
-        }
-        vec![
+    /// Returns the options as names and values, for the audit event and for an approver.
+    pub(super) fn named_values(self) -> [(&'static str, String); 3] {
+        [
             ("continuous", self.continuous.to_string()),
             ("hold_new_material", self.hold_new_material.to_string()),
             ("keep_log_hours", self.keep_log_hours.unwrap_or(0).to_string()),
@@ -111,6 +112,28 @@ impl BackupProgress {
         Self { options, history: Some(history), is_in_force: true, ..self }.write(writer);
     }
 
+    /// Turns on copying and the hold for a schedule that an earlier release stored. `in_force` is
+    /// the current history, unless a restore has paused the schedule.
+    pub(crate) fn write_migrated(
+        mut self,
+        writer: &mut DecisionWriter,
+        in_force: Option<HistoryId>,
+    ) {
+        let before = self.options;
+        if before.continuous && before.hold_new_material {
+            return;
+        }
+        let keep_log_hours =
+            before.keep_log_hours.or((!before.continuous).then_some(MIGRATED_KEEP_LOG_HOURS));
+        let options = ContinuousBackupOptions { keep_log_hours, ..ContinuousBackupOptions::SAFE };
+        if let Some(history) = in_force {
+            self.hold_awaits_segment = true;
+            self.write_options(writer, options, history, true);
+        } else {
+            Self { options, ..self }.write(writer);
+        }
+    }
+
     /// Restarts copying at the log index `now`, without relying on any file written before it.
     fn start_over(&mut self, cause: ExtraBackupReason, now: LogIndex) {
         self.log_start = now;
@@ -135,6 +158,10 @@ impl BackupProgress {
             LogCopyStep::Copied(last) if is_same_copy => {
                 self.copied = *last;
                 self.failing = false;
+                if self.hold_awaits_segment && self.has_chain() {
+                    // Existing key material may already be in use, so it must not become held.
+                    (self.hold_awaits_segment, self.released) = (false, now);
+                }
             }
             LogCopyStep::Failed(_) if is_same_copy => self.failing = true,
             LogCopyStep::Purged if is_same_copy => {

@@ -59,7 +59,9 @@ pub fn read_checklist_settings(ctx: &DecisionContext<'_>) -> Result<ChecklistSet
 }
 
 /// Reads which risks of the production checklist the administrators have accepted.
-fn read_accepted_risks(reader: &mut DecisionReader<'_>) -> Result<AcceptedRisks, ReadError> {
+pub(crate) fn read_accepted_risks(
+    reader: &mut DecisionReader<'_>,
+) -> Result<AcceptedRisks, ReadError> {
     Ok(reader.find::<AcceptedRisks>(RowId::singleton())?.as_deref().cloned().unwrap_or_default())
 }
 

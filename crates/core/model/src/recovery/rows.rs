@@ -210,7 +210,8 @@ impl<'a> RowConverter<'a> {
 
     /// Keeps the place of the archive, whose events must stay readable, without its credentials.
     fn without_store_access(&mut self, mut settings: AuditSettings) -> AuditSettings {
-        if let Some((archive, _)) = &mut settings.archive {
+        let current = settings.archive.iter_mut().map(|(archive, _)| archive);
+        for archive in current.chain(&mut settings.earlier_archives) {
             let store = archive.store.take();
             self.note_store("the audit archive in", &archive.destination, store.as_ref());
         }

@@ -8,7 +8,7 @@ use super::ObjectStoreAccess;
 use crate::rows::cluster::RecordError;
 
 /// Limits on the age and total size of the audit events that the nodes keep.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AuditRetentionLimits {
     /// Events older than this are pruned.
     pub max_age_ms: Option<u64>,
@@ -16,6 +16,14 @@ pub struct AuditRetentionLimits {
     pub max_bytes: Option<u64>,
     /// Whether events are pruned even if the archive does not accept them.
     pub discard_unarchived: bool,
+}
+
+impl AuditRetentionLimits {
+    /// Returns whether there is no limit, so that all events are kept.
+    #[must_use]
+    pub fn keeps_all(self) -> bool {
+        self.max_age_ms.or(self.max_bytes).is_none()
+    }
 }
 
 /// The archive location that audit events are copied to before they are pruned. Has no `Debug`,
@@ -38,7 +46,7 @@ pub struct AuditArchive {
 #[derive(Default)]
 pub struct AuditSettings {
     /// The limits for pruning audit events, and the history in which they were set. With `None`,
-    /// all events are kept.
+    /// the default retention applies.
     pub retention: Option<(AuditRetentionLimits, HistoryId)>,
     /// The archive for pruned audit events, and the history in which it was set. With `None`,
     /// pruned events are lost.
@@ -49,9 +57,58 @@ pub struct AuditSettings {
     pub forked_history: Option<HistoryId>,
     /// Whether the archive was removed and nobody has chosen to discard events since.
     pub awaits_archive: bool,
+    /// Whether the cluster has put the archive into the backup location, because nobody set one.
+    pub archive_is_default: bool,
+    /// Whether somebody has chosen to have no archive.
+    pub declines_default_archive: bool,
+    /// Whether the default retention prunes only when a disk would otherwise fill.
+    pub prunes_only_for_space: bool,
+    /// Default archives that are no longer written, but still have events. The newest is first.
+    pub earlier_archives: Vec<AuditArchive>,
 }
 
 impl AuditArchive {
+    /// Returns whether both are in the same directory, or under the same URL at the same endpoint.
+    pub(crate) fn has_same_location(&self, other: &Self) -> bool {
+        let location = |it: &Self| {
+            let endpoint = it.store.as_ref().map(|store| store.endpoint.clone());
+            (it.destination.trim_end_matches('/').to_owned(), endpoint)
+        };
+        location(self) == location(other)
+    }
+
+    /// Converts the archive to its stored form. The caller must wipe the secret key in it.
+    fn to_stored(&self) -> store::EarlierAuditArchive {
+        let mut stored = store::EarlierAuditArchive {
+            destination: self.destination.clone(),
+            archive_since: self.first_sequence,
+            ..<_>::default()
+        };
+        if let Some(access) = &self.store {
+            stored.endpoint.clone_from(&access.endpoint);
+            stored.region.clone_from(&access.region);
+            stored.ca.clone_from(&access.ca);
+            stored.access_key_id.clone_from(&access.access_key_id);
+            stored.secret_access_key = access.secret_access_key.expose().to_vec();
+        }
+        stored
+    }
+
+    fn from_stored(stored: store::EarlierAuditArchive) -> Self {
+        let access = ObjectStoreAccess {
+            endpoint: stored.endpoint,
+            region: stored.region,
+            ca: stored.ca,
+            access_key_id: stored.access_key_id,
+            secret_access_key: SecretBytes::take_from(stored.secret_access_key),
+        };
+        Self {
+            destination: stored.destination,
+            store: Some(access).filter(|access| !access.access_key_id.is_empty()),
+            first_sequence: stored.archive_since,
+        }
+    }
+
     /// Copies the archive location, including the object store's secret key, which has no `Clone`.
     pub(crate) fn duplicate(&self) -> Self {
         let store = self.store.as_ref().map(ObjectStoreAccess::duplicate);
@@ -64,13 +121,18 @@ impl AuditSettings {
     /// `Clone`.
     pub(crate) fn duplicate(&self) -> Self {
         let archive = self.archive.as_ref().map(|(archive, set)| (archive.duplicate(), *set));
-        Self { archive, problem: self.problem.clone(), ..*self }
+        let earlier_archives = self.earlier_archives.iter().map(AuditArchive::duplicate).collect();
+        Self { archive, problem: self.problem.clone(), earlier_archives, ..*self }
     }
 
     pub(super) fn encode(&self) -> SecretBytes {
         let mut row = store::AuditSettingsRow {
             problem: self.problem.clone(),
             awaits_archive: self.awaits_archive,
+            archive_is_default: self.archive_is_default,
+            declines_default_archive: self.declines_default_archive,
+            prunes_only_for_space: self.prunes_only_for_space,
+            earlier_archives: self.earlier_archives.iter().map(AuditArchive::to_stored).collect(),
             forked_history_id: self
                 .forked_history
                 .map(|it| it.as_bytes().to_vec())
@@ -84,32 +146,37 @@ impl AuditSettings {
             row.retention_history_id = history.as_bytes().to_vec();
         }
         if let Some((archive, history)) = &self.archive {
-            row.destination.clone_from(&archive.destination);
-            row.archive_since = archive.first_sequence;
+            store::EarlierAuditArchive {
+                destination: row.destination,
+                endpoint: row.endpoint,
+                region: row.region,
+                ca: row.ca,
+                access_key_id: row.access_key_id,
+                secret_access_key: row.secret_access_key,
+                archive_since: row.archive_since,
+            } = archive.to_stored();
             row.archive_history_id = history.as_bytes().to_vec();
-            if let Some(access) = &archive.store {
-                row.endpoint.clone_from(&access.endpoint);
-                row.region.clone_from(&access.region);
-                row.ca.clone_from(&access.ca);
-                row.access_key_id.clone_from(&access.access_key_id);
-                row.secret_access_key = access.secret_access_key.expose().to_vec();
-            }
         }
         let encoded = SecretBytes::take_from(format::encode(&row));
-        // Wipe the copy of the secret that was made for encoding.
-        drop(SecretBytes::take_from(row.secret_access_key));
+        // Wipe the copies of the secrets that were made for encoding.
+        let earlier = row.earlier_archives.into_iter().map(|it| it.secret_access_key);
+        earlier.chain([row.secret_access_key]).for_each(|it| drop(SecretBytes::take_from(it)));
         encoded
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
         let row: store::AuditSettingsRow = format::decode("AuditSettingsRow", bytes)?;
-        let access = ObjectStoreAccess {
+        let archive = AuditArchive::from_stored(store::EarlierAuditArchive {
+            destination: row.destination,
             endpoint: row.endpoint,
             region: row.region,
             ca: row.ca,
             access_key_id: row.access_key_id,
-            secret_access_key: SecretBytes::take_from(row.secret_access_key),
-        };
+            secret_access_key: row.secret_access_key,
+            archive_since: row.archive_since,
+        });
+        let earlier_archives =
+            row.earlier_archives.into_iter().map(AuditArchive::from_stored).collect();
         let history =
             |id: &[u8]| (!id.is_empty()).then(|| format::history_id("history_id", id)).transpose();
         let retention = AuditRetentionLimits {
@@ -117,14 +184,15 @@ impl AuditSettings {
             max_bytes: Some(row.max_bytes).filter(|limit| *limit > 0),
             discard_unarchived: row.discard_unarchived,
         };
-        let store = Some(access).filter(|access| !access.access_key_id.is_empty());
-        let archive =
-            AuditArchive { destination: row.destination, store, first_sequence: row.archive_since };
         Ok(Self {
             retention: history(&row.retention_history_id)?.map(|set| (retention, set)),
             archive: history(&row.archive_history_id)?.map(|set| (archive, set)),
             problem: row.problem,
             awaits_archive: row.awaits_archive,
+            archive_is_default: row.archive_is_default,
+            declines_default_archive: row.declines_default_archive,
+            prunes_only_for_space: row.prunes_only_for_space,
+            earlier_archives,
             forked_history: history(&row.forked_history_id)?,
         })
     }

@@ -4,9 +4,9 @@ use strongroom_audit::{LeafOutcome, Operation, Reason};
 use strongroom_base::{LogIndex, NodeId, SealEpoch, UnixMillis};
 use strongroom_crypto::{SecretBytes, TokenSecret};
 use strongroom_model::{
-    BackupAttemptOutcome, LastBackup, ObjectStoreAccess, Refusal, Role, ScheduledBackups,
-    SetBackupSchedule, record_backup_run, remove_backup_schedule, scheduled_backups,
-    set_backup_schedule,
+    BackupAttemptOutcome, ContinuousBackupUpdate, LastBackup, ObjectStoreAccess, Refusal, Role,
+    ScheduledBackups, SetBackupSchedule, record_backup_run, remove_backup_schedule,
+    scheduled_backups, set_backup_schedule,
 };
 use strongroom_state::TransactionVerdict;
 
@@ -27,7 +27,7 @@ fn wanted(destination: &str) -> SetBackupSchedule {
         keep: Some(2),
         destination: destination.into(),
         store: Some(store),
-        log: <_>::default(),
+        log: ContinuousBackupUpdate { continuous: Some(false), ..<_>::default() },
     }
 }
 
@@ -35,7 +35,7 @@ fn set(world: &mut World, by: &TokenSecret, destination: &str) -> Result<(), Ref
     world.administer(by, |ctx, by, _| set_backup_schedule(ctx, by, &wanted(destination))).map(drop)
 }
 
-fn scheduled(world: &World) -> ScheduledBackups {
+pub(crate) fn scheduled(world: &World) -> ScheduledBackups {
     scheduled_backups(&world.now.context()).unwrap().unwrap()
 }
 

@@ -24,6 +24,7 @@ mod objects;
 mod policies;
 mod retirement;
 mod rotation;
+mod safe_defaults;
 mod schedule;
 mod services;
 mod sessions;

@@ -55,7 +55,7 @@ impl World {
         self.take_step(&migration::raise_version(&self.now.context(), wrap));
     }
 
-    fn finish_migration(&mut self) {
+    pub(crate) fn finish_migration(&mut self) {
         self.take_step(&migration::finish(&self.now.context(), &self.held()).unwrap());
     }
 

@@ -18,7 +18,7 @@ const NAME: &str = "new.srb";
 type Damaged<'a> = (&'a str, &'a [u8], fn(&BackupDamage) -> bool);
 
 /// A backup with one file of this length.
-fn backup(length: usize) -> Vec<u8> {
+pub(crate) fn backup(length: usize) -> Vec<u8> {
     let header = BackupFileHeader {
         forks: Vec::new(),
         restored_from: None,
@@ -58,9 +58,12 @@ fn backup(length: usize) -> Vec<u8> {
 
 #[derive(Debug, thiserror::Error)]
 #[error("the source failed")]
-struct SourceFailed;
+pub(crate) struct SourceFailed;
 
-fn source(bytes: &[u8], fails: bool) -> impl Stream<Item = Result<Vec<u8>, SourceFailed>> + use<> {
+pub(crate) fn source(
+    bytes: &[u8],
+    fails: bool,
+) -> impl Stream<Item = Result<Vec<u8>, SourceFailed>> + use<> {
     let mut pieces: Vec<_> = bytes.chunks(100_000).map(|piece| Ok(piece.to_vec())).collect();
     if fails {
         pieces.truncate(pieces.len() / 2);

@@ -285,7 +285,7 @@ impl AuditService {
         request: Request<v1::SetAuditRetentionRequest>,
     ) -> Result<Response<v1::SetAuditRetentionResponse>, Status> {
         let caller = UnverifiedCaller::from_request(&request)?;
-        settings::set_audit_retention(&self.core, &caller, request.into_inner().retention).await?;
+        settings::set_audit_retention(&self.core, &caller, request.into_inner()).await?;
         Ok(Response::new(v1::SetAuditRetentionResponse { unchanged: caller.changed_nothing() }))
     }
 

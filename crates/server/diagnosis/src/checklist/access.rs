@@ -174,6 +174,17 @@ pub(super) fn check_audit_size_limit(core: &NodeCore, ctx: &DecisionContext<'_>)
     const SET_AUDIT_LIMIT_ADVICE: &str =
         "set a size limit of less than half the disk: `strongroom audit retention set --help`";
     let retention_state = model::read_audit_retention_state(ctx)?;
+    if retention_state.has_default_retention() {
+        return Ok(match retention_state.is_default_in_force() {
+            true => {
+                CheckOutcome::passed("archived audit events are pruned before they fill a disk")
+            }
+            false => CheckOutcome::at_risk(
+                "no archive takes old audit events. When they have filled the disks, no key can be used",
+                "set a backup schedule, or see `strongroom audit retention show`",
+            ),
+        });
+    }
     let Some(limit) = retention_state.retention().and_then(|(retention, _)| retention.max_bytes)
     else {
         let message =
@@ -182,7 +193,7 @@ pub(super) fn check_audit_size_limit(core: &NodeCore, ctx: &DecisionContext<'_>)
     };
     let rooms = strongroom_node::cluster::setup::setup_by_member(core).into_iter();
     let smallest = rooms.filter_map(|(node, setup)| Some((setup?.room_bytes, node))).min();
-    Ok(if retention_state.active_pruning().is_none() {
+    Ok(if retention_state.explicit_limits_in_force().is_none() {
         CheckOutcome::at_risk(
             "the audit log's limit is not in force",
             "see `strongroom audit retention show`",
@@ -206,8 +217,8 @@ pub(super) fn check_audit_size_limit(core: &NodeCore, ctx: &DecisionContext<'_>)
 pub(super) fn check_audit_archive(_: &NodeCore, ctx: &DecisionContext<'_>) -> CheckResult {
     let retention_state = model::read_audit_retention_state(ctx)?;
     Ok(match (retention_state.retention(), retention_state.archive()) {
-        (None, _) => CheckOutcome::passed("no audit event is deleted"),
         (_, Some((_, false))) => CheckOutcome::passed("old audit events go to an archive"),
+        (None, _) => CheckOutcome::passed("no audit event is deleted"),
         _ => CheckOutcome::at_risk(
             "the audit log has a limit, but no archive takes its old events",
             "run `strongroom audit archive set PLACE`, or accept this if a feed has them or nobody needs them",

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use strongroom_jobs::backup::exposure;
-use strongroom_model::{self as model, DecisionContext};
+use strongroom_model::{self as model, DecisionContext, MissingBackups};
 use strongroom_node::{
     cluster::setup,
     core::NodeCore,
@@ -15,8 +15,7 @@ use strongroom_node::{
 
 use super::{CheckOutcome, CheckResult};
 
-const SET_BACKUP_SCHEDULE_ADVICE: &str =
-    "run `strongroom backup schedule set PLACE --continuous --hold-new-material`";
+const SET_BACKUP_SCHEDULE_ADVICE: &str = "run `strongroom backup schedule set PLACE`";
 
 /// Evaluates a checklist item that each member checks locally and reports. In the message,
 /// `problem` is followed by the affected nodes.
@@ -51,16 +50,13 @@ pub(super) fn outcome_if_reports_missing(core: &NodeCore) -> Option<CheckOutcome
 /// Checks for the production checklist whether the cluster has a backup schedule that is not
 /// paused.
 pub(super) fn check_backups_scheduled(_: &NodeCore, ctx: &DecisionContext<'_>) -> CheckResult {
-    Ok(match model::scheduled_backups(ctx)? {
-        None => CheckOutcome::at_risk(
-            "there are no scheduled backups, so all keys are lost with the nodes",
-            SET_BACKUP_SCHEDULE_ADVICE,
-        ),
-        Some(it) if it.is_paused => CheckOutcome::at_risk(
-            "scheduled backups are paused since the restore",
-            SET_BACKUP_SCHEDULE_ADVICE,
-        ),
-        Some(_) => CheckOutcome::passed("backups are scheduled"),
+    let Some(missing) = MissingBackups::find(ctx)? else {
+        return Ok(CheckOutcome::passed("backups are scheduled"));
+    };
+    let message = format!("{}, so keys are lost with the nodes", missing.cause());
+    Ok(CheckOutcome {
+        subjects: missing.subjects(ctx),
+        ..CheckOutcome::at_risk(message, SET_BACKUP_SCHEDULE_ADVICE)
     })
 }
 
@@ -87,13 +83,19 @@ pub(super) fn check_backup_site(core: &NodeCore, ctx: &DecisionContext<'_>) -> C
 /// Checks for the production checklist whether new key material can be used only once continuous
 /// backup has stored it.
 pub(super) fn check_new_material_held(core: &NodeCore, ctx: &DecisionContext<'_>) -> CheckResult {
-    if model::scheduled_backups(ctx)?.is_some_and(|it| it.progress.holds_new_material()) {
+    let scheduled = model::scheduled_backups(ctx)?.filter(|it| !it.is_paused);
+    if scheduled.as_ref().is_some_and(|it| it.progress.holds_new_material()) {
         return Ok(CheckOutcome::passed("new key material is used only once it is in the backup"));
     }
     let mut sentences = vec!["new keys and versions are used before a backup has them".to_owned()];
     sentences
         .extend(exposure::current_exposure(core).map(|it| it.message).filter(|it| !it.is_empty()));
-    Ok(CheckOutcome::at_risk(sentences.join(". "), SET_BACKUP_SCHEDULE_ADVICE))
+    let advice = match scheduled {
+        None => SET_BACKUP_SCHEDULE_ADVICE,
+        Some(it) if it.progress.hold_awaits_segment => "see `strongroom backup schedule show`",
+        Some(_) => "run `strongroom backup schedule update --continuous --hold-new-material`",
+    };
+    Ok(CheckOutcome::at_risk(sentences.join(". "), advice))
 }
 
 /// Returns the checklist outcome "not checked", for when this node has not read the seal

@@ -17,8 +17,10 @@ use strongroom_audit::{
     verify_consistency, verify_inclusion,
 };
 use strongroom_base::{AuditSequence, HistoryId};
-use strongroom_model::AuditRetentionState;
-use strongroom_node::{commit::errors, core::NodeCore, replica::allowed_location::open_location};
+use strongroom_model::{AuditArchive, AuditRetentionState};
+use strongroom_node::{
+    commit::errors, core::NodeCore, replica::allowed_location::open_archive_location,
+};
 use strongroom_operations::Reason;
 use strongroom_state::{
     ScanOrder, StoredAuditTree, TablesError, TablesReader,
@@ -73,9 +75,9 @@ pub struct ArchiveReader<'a> {
     runtime: Handle,
     /// When the request that reads archived audit events times out.
     deadline: Instant,
-    /// The directory or object store of the audit archive, opened at the first read, or why it
+    /// The directory or object store of each readable archive, opened at the first read, or why it
     /// can't be opened.
-    location: OnceCell<Result<StorageLocation, String>>,
+    locations: OnceCell<Vec<Result<StorageLocation, String>>>,
 }
 
 impl<'a> ArchiveReader<'a> {
@@ -87,7 +89,7 @@ impl<'a> ArchiveReader<'a> {
         runtime: Handle,
         deadline: Instant,
     ) -> Self {
-        Self { core, retention, runtime, deadline, location: OnceCell::new() }
+        Self { core, retention, runtime, deadline, locations: OnceCell::new() }
     }
 
     /// Whether the cluster has an audit archive.
@@ -100,7 +102,7 @@ impl<'a> ArchiveReader<'a> {
     fn read_segment<T>(
         &self,
         segment: &ArchivedSegment,
-        read: impl AsyncFnOnce(&AuditLogArchive<'_>) -> Result<T, AuditArchiveError>,
+        read: impl AsyncFnMut(&AuditLogArchive<'_>) -> Result<T, AuditArchiveError>,
     ) -> Result<T, ArchiveReadError> {
         self.read_history(segment.history, segment.events.start, read)
     }
@@ -111,31 +113,41 @@ impl<'a> ArchiveReader<'a> {
         &self,
         history: HistoryId,
         first: u64,
-        read: impl AsyncFnOnce(&AuditLogArchive<'_>) -> Result<T, AuditArchiveError>,
+        mut read: impl AsyncFnMut(&AuditLogArchive<'_>) -> Result<T, AuditArchiveError>,
     ) -> Result<T, ArchiveReadError> {
-        let (archive, _) = self.retention.archive().ok_or(ArchiveReadError::Pruned)?;
-        let open =
-            || open_location(&self.core.config.audit, &archive.destination, archive.store.as_ref());
-        let location =
-            self.location.get_or_init(|| open().map_err(|error| error.to_archive_message()));
-        let location =
-            location.as_ref().map_err(|problem| ArchiveReadError::Unavailable(problem.clone()))?;
+        let open = |archive: &AuditArchive| {
+            open_archive_location(&self.core.config, &archive.destination, archive.store.as_ref())
+                .map_err(|error| error.to_archive_message())
+        };
+        let locations =
+            self.locations.get_or_init(|| self.retention.readable_archives().map(open).collect());
         let unavailable = |problem: &str| ArchiveReadError::Unavailable(problem.to_owned());
-        let secrets = self.core.lifecycle.secrets();
-        let key = secrets
-            .map(|it| verifier_key(&it, history))
-            .ok_or_else(|| unavailable("the node is sealed"))?;
-        let log = AuditLogArchive::new(location, Some(&history.to_string()), key);
-        let read = async { tokio::time::timeout_at(self.deadline.into(), read(&log)).await };
-        match self.runtime.block_on(read).map_err(|_| unavailable("it does not answer in time"))? {
-            Ok(read) => Ok(read),
-            // The events went to an earlier archive, which has been removed.
-            Err(AuditArchiveError::Missing { .. }) if first < archive.first_sequence => {
-                Err(ArchiveReadError::Pruned)
+        let mut missing = ArchiveReadError::Pruned;
+        for location in locations {
+            let location = location.as_ref().map_err(|problem| unavailable(problem))?;
+            let key = self.core.lifecycle.secrets().map(|it| verifier_key(&it, history));
+            let key = key.ok_or_else(|| unavailable("the node is sealed"))?;
+            let log = AuditLogArchive::new(location, Some(&history.to_string()), key);
+            let read = async { tokio::time::timeout_at(self.deadline.into(), read(&log)).await };
+            match self
+                .runtime
+                .block_on(read)
+                .map_err(|_| unavailable("it does not answer in time"))?
+            {
+                Ok(read) => return Ok(read),
+                // The events went to an earlier archive, which has been removed.
+                Err(AuditArchiveError::Missing { .. })
+                    if first < self.retention.first_archived() => {}
+                Err(error @ AuditArchiveError::Missing { .. }) => {
+                    missing = ArchiveReadError::Damaged(error.to_string());
+                }
+                Err(AuditArchiveError::Location(error)) => {
+                    return Err(unavailable(&error.to_string()));
+                }
+                Err(error) => return Err(ArchiveReadError::Damaged(error.to_string())),
             }
-            Err(AuditArchiveError::Location(error)) => Err(unavailable(&error.to_string())),
-            Err(error) => Err(ArchiveReadError::Damaged(error.to_string())),
         }
+        Err(missing)
     }
 
     /// Reads a segment's manifest, and checks that it is the one that the cluster recorded.
@@ -151,14 +163,17 @@ impl<'a> ArchiveReader<'a> {
     pub fn may_have_more(&self, history: HistoryId, size: u64) -> bool {
         /// A search of the events on the nodes must not wait long for the archive.
         const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(1);
+        let mut is_missing = false;
         let has_more = self.read_history(history, size, async |log| {
-            Ok(match tokio::time::timeout(CHECKPOINT_TIMEOUT, log.checkpoint()).await {
-                Ok(Ok(checkpoint)) => checkpoint.size > size,
-                Ok(Err(AuditArchiveError::Missing { .. })) => false,
-                _ => true,
-            })
+            let read = tokio::time::timeout(CHECKPOINT_TIMEOUT, log.checkpoint()).await;
+            is_missing = matches!(read, Ok(Err(AuditArchiveError::Missing { .. })));
+            read.map_or(Ok(true), |checkpoint| Ok(checkpoint?.size > size))
         });
-        self.is_configured() && has_more.unwrap_or(true)
+        match has_more {
+            Ok(has_more) => has_more,
+            Err(ArchiveReadError::Unavailable(_)) => true,
+            Err(_) => self.is_configured() && !is_missing,
+        }
     }
 
     /// Describes the archived log of an earlier history from its own signed files. Returns the
@@ -227,7 +242,7 @@ impl<'a> ArchiveReader<'a> {
         }));
         let mut blocks = Vec::new();
         let read = self.read_segment(segment, async |log| {
-            let mut stream = pin!(log.blocks(manifest, block_indexes));
+            let mut stream = pin!(log.blocks(manifest, block_indexes[blocks.len()..].to_vec()));
             while let Some(block) = stream.try_next().await? {
                 blocks.push(block);
             }

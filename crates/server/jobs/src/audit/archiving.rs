@@ -19,7 +19,7 @@ use strongroom_audit::{
 };
 use strongroom_base::{AuditSequence, Revision};
 use strongroom_model::{self as model, AuditArchive, AuditRetentionState};
-use strongroom_node::{core::NodeCore, replica::allowed_location::open_location};
+use strongroom_node::{core::NodeCore, replica::allowed_location::open_archive_location};
 use strongroom_state::{
     ScanOrder, StoredAuditTree, TablesReader,
     window::{self, ArchivedSegment},
@@ -30,6 +30,8 @@ use super::{commit, files, open_archived_log, read_state, repair, sign_note, ver
 
 /// Interval between checks of the archive while there is nothing to write to it.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(30);
+/// The same for an archive in the backup location, which the inspection of the backups watches too.
+const DEFAULT_ARCHIVE_IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(600);
 /// Time limit for archiving one segment. A network file system can hang indefinitely.
 const SEGMENT_TIMEOUT: Duration = Duration::from_secs(300);
 /// Time limit for reading the archive's checkpoint, with which every step begins.
@@ -128,10 +130,12 @@ impl Archiver {
             || is_new
             || due > window::first_unpruned(&tables)?
             || !self.events_to_recheck.is_empty();
+        let idle_interval = match retention.has_default_archive() {
+            true => DEFAULT_ARCHIVE_IDLE_CHECK_INTERVAL,
+            false => IDLE_CHECK_INTERVAL,
+        };
         if !has_work
-            && self
-                .last_access
-                .is_some_and(|(at, is_good)| is_good && at.elapsed() < IDLE_CHECK_INTERVAL)
+            && self.last_access.is_some_and(|(at, is_good)| is_good && at.elapsed() < idle_interval)
         {
             return Ok(false);
         }
@@ -185,8 +189,11 @@ impl Archiver {
                 Arc::clone(archive_client)
             }
             _ => {
-                let opened =
-                    open_location(&core.config.audit, &archive.destination, archive.store.as_ref());
+                let opened = open_archive_location(
+                    &core.config,
+                    &archive.destination,
+                    archive.store.as_ref(),
+                );
                 let opened = opened.map_err(|error| anyhow::anyhow!(error.to_archive_message()))?;
                 Arc::clone(&self.cached_archive.insert((retention.revision(), Arc::new(opened))).1)
             }

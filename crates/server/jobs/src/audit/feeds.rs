@@ -74,8 +74,10 @@ pub async fn run_audit_feeds(core: Arc<NodeCore>) {
 async fn run_feed(core: Arc<NodeCore>, feed: AuditFeedState) {
     core.lifecycle.verification().wait_until_audit_log_verified().await;
     let (target, mut progress) = (&feed.row.target, feed.row.progress.clone());
-    let (destination, delivery_interval) =
-        (open_destination(&core.config.feeds, target), Duration::from_millis(target.every_ms));
+    let (destination, delivery_interval) = (
+        open_destination(&core.config.feeds, core.config.cluster.id, target),
+        Duration::from_millis(target.every_ms),
+    );
     let (mut cursor_stored_at, mut pause, mut key) = (Instant::now(), Duration::ZERO, None);
     let mut backlog = BacklogMonitor::default();
     if planted(PlantedBug::CursorSkips) && progress.next_sequence > 0 {

@@ -6,8 +6,8 @@ use strongroom_audit::{MerkleFrontier, segment::EVENTS_MAX, tile::WIDTH};
 use strongroom_base::{AuditSequence, UnixMillis};
 use strongroom_model::{self as model, AuditRetentionState};
 use strongroom_node::{
-    commit::internal_transactions, core::NodeCore, monitoring::audit_sample::RetainedAuditRange,
-    text::hex,
+    cluster::setup, commit::internal_transactions, core::NodeCore,
+    monitoring::audit_sample::RetainedAuditRange, text::hex,
 };
 use strongroom_state::StoredAuditTree;
 
@@ -25,7 +25,9 @@ pub(super) async fn prunable_end(
     core: &Arc<NodeCore>,
     retention_state: &AuditRetentionState,
 ) -> anyhow::Result<u64> {
-    let Some((retention, _)) = retention_state.active_pruning() else { return Ok(0) };
+    let Some(retention) = retention_state.limits_in_force(setup::disk_room(core)) else {
+        return Ok(0);
+    };
     // Use the earlier of the two clocks, so that a single clock that runs ahead can't cause
     // pruning.
     let now = core.commit.admission.cluster_time().min(core.clock.now());

@@ -1,8 +1,9 @@
 //! Measures the audit log's size, and estimates when it will fill the disk.
 
 use strongroom_base::{AuditSequence, UnixMillis};
-use strongroom_model::{self as model, AuditRetentionState};
+use strongroom_model::{self as model, AuditRetentionState, DiskRoom};
 use strongroom_node::{
+    cluster::setup,
     commit::internal_transactions,
     core::NodeCore,
     monitoring::audit_sample::{AuditSample, RetainedAuditRange},
@@ -35,10 +36,10 @@ pub fn sample_audit_log(core: &NodeCore) -> Option<AuditSample> {
         ))
     };
     let (window, rate, oldest) = core.replica.state.read(read).ok()?;
-    let room = core.replica.disk.free_bytes().saturating_sub(core.config.limits.disk_reserve_bytes);
+    let room = core.replica.disk.spare_bytes();
     let is_held = retention_state.first_event_needed_by_feeds(&failing, true) < u64::MAX;
-    let grows =
-        is_held || retained_bytes_max(&retention_state, rate).saturating_sub(window.bytes()) > room;
+    let grows = is_held
+        || retained_bytes_max(core, &retention_state, rate).saturating_sub(window.bytes()) > room;
     Some(AuditSample {
         window,
         full_in_ms: room
@@ -91,11 +92,18 @@ fn audit_growth_bytes_per_hour(
 
 /// Estimates the maximum size of the events retained on the nodes. Returns `u64::MAX` if nothing
 /// limits it.
-fn retained_bytes_max(retention_state: &AuditRetentionState, bytes_per_hour: u64) -> u64 {
+fn retained_bytes_max(
+    core: &NodeCore,
+    retention_state: &AuditRetentionState,
+    bytes_per_hour: u64,
+) -> u64 {
     let is_archiving = retention_state.archive().is_some_and(|(_, is_paused)| !is_paused)
         && retention_state.archive_problem().is_empty();
-    let Some((retention, _)) =
-        retention_state.active_pruning().filter(|(_, discards)| *discards || is_archiving)
+    // The default retention may wait until the disks are short of room.
+    let room = setup::disk_room(core).map(|room| DiskRoom { is_short: true, ..room });
+    let Some(retention) = retention_state
+        .limits_in_force(room)
+        .filter(|_| retention_state.discards() || is_archiving)
     else {
         return u64::MAX;
     };

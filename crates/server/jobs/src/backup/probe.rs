@@ -1,15 +1,21 @@
-//! Tests a backup or archive location before it is configured. The leader runs the test, because it
-//! is the node that will write there.
+//! Tests a location before it is configured, and leaves the cluster's marker in a directory that a
+//! person has named. The leader does both, because it is the node that will write there.
 
 use std::time::{Duration, Instant};
 
-use strongroom_base::{Revision, UnixMillis};
+use futures::future::join_all;
+use strongroom_base::{NodeId, Revision, UnixMillis};
 use strongroom_model::{
     BackupSchedule, ObjectStoreAccess, RowId, RowTable, TransactionEncryptor as _, TypedRow,
 };
 use strongroom_node::{
-    cluster::peers::node_client, commit::errors, core::NodeCore, entropy::random_u64,
-    replica::allowed_location::open_location,
+    cluster::peers::node_client,
+    commit::errors,
+    core::NodeCore,
+    entropy::random_u64,
+    replica::allowed_location::{
+        LocationError, open_archive_location, open_backup_location, open_feed_location,
+    },
 };
 use strongroom_operations::Reason;
 use strongroom_state::StoredRow;
@@ -31,8 +37,18 @@ pub struct ProbeTarget<'a> {
     pub url: &'a str,
     /// The object store's endpoint and credentials.
     pub store: Option<&'a ObjectStoreAccess>,
-    /// Whether the location is for the audit archive rather than for backups.
-    pub is_archive: bool,
+    /// What is stored in the location.
+    pub purpose: LocationPurpose,
+    /// Whether a person's command has named the location, so that a directory becomes a store.
+    pub creates_store: bool,
+}
+
+/// What the cluster stores in a location.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum LocationPurpose {
+    Backups,
+    Archive,
+    Feed,
 }
 
 impl ProbeTarget<'_> {
@@ -60,9 +76,7 @@ pub async fn probe_before_change(
     present: Option<ProbeTarget<'_>>,
     deadline: Instant,
 ) -> Result<Option<String>, Status> {
-    // Leave the other half of the caller's time for the commit.
-    let time_limit =
-        (deadline.saturating_duration_since(Instant::now()) / 2).min(PROBE_TIMEOUT_MAX);
+    let time_limit = probe_time_limit(deadline);
     let current_works = async {
         let Some(present) = present.filter(|present| !present.is_same(&new)) else {
             return Ok(false);
@@ -74,14 +88,51 @@ pub async fn probe_before_change(
     let new_fails = async { probe_location_on_leader(core, new, time_limit).await.ok_or(()) };
     match tokio::try_join!(new_fails, current_works) {
         Err(()) => Ok(None),
-        Ok((problem, false)) => Ok(Some(problem)),
+        Ok((problem, false)) => {
+            create_store_from_any_member(core, new, time_limit / 2).await;
+            Ok(Some(problem))
+        }
         Ok((problem, true)) => Err(errors::precondition(
-            if new.is_archive { Reason::ArchivePlaceRefused } else { Reason::BackupPlaceRefused },
+            if new.purpose == LocationPurpose::Archive {
+                Reason::ArchivePlaceRefused
+            } else {
+                Reason::BackupPlaceRefused
+            },
             format!(
                 "nothing was changed, because the present place and keys work, and the new ones don't: {problem}"
             ),
         )),
     }
+}
+
+/// Has the first member that can write to a directory leave the marker there. The leader can't, so
+/// it will hand over to such a member.
+async fn create_store_from_any_member(core: &NodeCore, new: ProbeTarget<'_>, time_limit: Duration) {
+    let status = core.cluster.raft.status();
+    let followers =
+        status.members.iter().map(|it| it.member.node).filter(|it| Some(*it) != status.leader);
+    let tries = async {
+        for node in followers.filter(|_| new.creates_store && new.store.is_none()) {
+            if probe_location_on(core, node, new, time_limit).await == Some(Ok(())) {
+                return;
+            }
+        }
+    };
+    drop(tokio::time::timeout(time_limit, tries).await);
+}
+
+/// Has every member leave the marker in a feed's directory, which need not be shared. A member that
+/// can't reports that when it leads.
+pub async fn create_feed_store(core: &NodeCore, directory: &str, deadline: Instant) {
+    let (purpose, time_limit) = (LocationPurpose::Feed, probe_time_limit(deadline) / 2);
+    let target = ProbeTarget { url: directory, store: None, purpose, creates_store: true };
+    let members = core.cluster.raft.status().members.into_iter();
+    join_all(members.map(|it| probe_location_on(core, it.member.node, target, time_limit))).await;
+}
+
+/// Returns how long a test may take. The other half of the caller's time is left for the commit.
+fn probe_time_limit(deadline: Instant) -> Duration {
+    (deadline.saturating_duration_since(Instant::now()) / 2).min(PROBE_TIMEOUT_MAX)
 }
 
 /// Has the leader test a backup or archive location, or tests it on this node if the leader can't.
@@ -91,21 +142,41 @@ async fn probe_location_on_leader(
     location: ProbeTarget<'_>,
     time_limit: Duration,
 ) -> Option<String> {
-    let leader_response = async {
-        let leader = core.cluster.raft.status().leader.filter(|leader| *leader != core.node)?;
-        let request = ProbePlaceRequest {
-            sealed_place: encrypt_probe_target(core, location)?.into(),
-            is_archive: location.is_archive,
-            patience_ms: time_limit.as_millis().try_into().ok()?,
-        };
-        node_client(&core.cluster.peers, leader).ok()?.probe_place(request).await.ok()
-    };
-    match tokio::time::timeout(time_limit + time_limit / 4, leader_response).await {
-        Ok(Some(response)) => Some(response.into_inner().problem).filter(|it| !it.is_empty()),
-        // This node is the leader, or the leader is sealed, unreachable, or too old for this call.
-        Ok(None) => probe_location_locally(core, location, time_limit).await,
-        Err(_) => Some("the leader did not try it in time".to_owned()),
+    let leader = core.cluster.raft.status().leader.unwrap_or(core.node);
+    match probe_location_on(core, leader, location, time_limit).await {
+        Some(probed) => probed.err(),
+        None => probe_location_locally(core, location, time_limit).await,
     }
+}
+
+/// Has `node` test a location. Returns `None` if that node is sealed or unreachable.
+async fn probe_location_on(
+    core: &NodeCore,
+    node: NodeId,
+    location: ProbeTarget<'_>,
+    time_limit: Duration,
+) -> Option<Result<(), String>> {
+    if node == core.node {
+        return Some(probe_location_locally(core, location, time_limit).await.map_or(Ok(()), Err));
+    }
+    let request = ProbePlaceRequest {
+        sealed_place: encrypt_probe_target(core, location)?.into(),
+        is_archive: location.purpose == LocationPurpose::Archive,
+        is_feed: location.purpose == LocationPurpose::Feed,
+        creates_store: location.creates_store,
+        patience_ms: time_limit.as_millis().try_into().ok()?,
+    };
+    let mut client = node_client(&core.cluster.peers, node).ok()?;
+    let problem = match tokio::time::timeout(
+        time_limit + time_limit / 4,
+        client.probe_place(request),
+    )
+    .await
+    {
+        Ok(response) => response.ok()?.into_inner().problem,
+        Err(_) => "the leader did not try it in time".to_owned(),
+    };
+    Some(if problem.is_empty() { Ok(()) } else { Err(problem) })
 }
 
 /// Encrypts a backup or archive location with its credentials, to send it to the leader for a test.
@@ -145,7 +216,12 @@ pub async fn handle_probe_request(
     let location = ProbeTarget {
         url: &row.destination,
         store: row.store.as_ref(),
-        is_archive: request.is_archive,
+        purpose: match (request.is_archive, request.is_feed) {
+            (true, _) => LocationPurpose::Archive,
+            (_, true) => LocationPurpose::Feed,
+            _ => LocationPurpose::Backups,
+        },
+        creates_store: request.creates_store,
     };
     let time_limit = Duration::from_millis(request.patience_ms).min(PROBE_TIMEOUT_MAX);
     Ok(ProbePlaceResponse {
@@ -159,20 +235,35 @@ async fn probe_location_locally(
     location: ProbeTarget<'_>,
     time_limit: Duration,
 ) -> Option<String> {
-    let allowed = if location.is_archive {
-        core.config.audit.clone()
-    } else {
-        core.config.backup.allowed_locations()
+    let (config, ProbeTarget { url, store, purpose, creates_store }) = (&core.config, location);
+    let opened = match purpose {
+        LocationPurpose::Backups => {
+            open_backup_location(config, url, store).map_err(|it| format!("the destination {it}"))
+        }
+        LocationPurpose::Archive => {
+            open_archive_location(config, url, store).map_err(LocationError::to_archive_message)
+        }
+        LocationPurpose::Feed => open_feed_location(&config.feeds, config.cluster.id, url, store)
+            .map_err(|it| format!("the destination {it}")),
     };
-    let problem = match open_location(&allowed, location.url, location.store) {
-        Ok(archive) => match tokio::time::timeout(time_limit, archive.probe(random_u64())).await {
-            Ok(probed) => probed.err()?.to_string(),
-            Err(_) => format!(
+    let probe = async {
+        let opened = opened?;
+        if creates_store {
+            opened.create_store().await.map_err(|error| error.to_string())?;
+        }
+        // A feed's readers would pick up the test's file.
+        if purpose == LocationPurpose::Feed {
+            return Ok(());
+        }
+        opened.probe(random_u64()).await.map_err(|error| error.to_string())
+    };
+    let problem = match tokio::time::timeout(time_limit, probe).await {
+        Ok(probed) => probed.err()?,
+        Err(_) => {
+            format!(
                 "it does not respond within {time_limit:.0?}: check the endpoint and the network"
-            ),
-        },
-        Err(error) if location.is_archive => error.to_archive_message(),
-        Err(error) => format!("the destination {error}"),
+            )
+        }
     };
     Some(format!("on node {}, {problem}", core.node))
 }

@@ -14,7 +14,10 @@ use strongroom_base::{LogIndex, SealEpoch, UnixMillis, limits};
 use strongroom_model::{self as model, BackupAttemptOutcome, LastBackup, ScheduledBackups};
 use strongroom_net::last_expiry;
 use strongroom_node::{
-    commit::internal_transactions::{self, InternalTransactionError},
+    commit::{
+        hold,
+        internal_transactions::{self, InternalTransactionError},
+    },
     core::NodeCore,
     entropy::random_u64,
     monitoring::{sample::BackupSample, warnings::Kind},
@@ -72,7 +75,9 @@ pub fn sample_backup_schedule(core: &NodeCore) -> Option<BackupSample> {
         internal_transactions::decide_on(core, &secrets, model::highest_backed_up_seal_epoch)
             .ok()?;
     let rekeyed = seal_epoch_of_last_rekey(core);
-    let none = BackupSample { saved_seal_epoch: Some(saved), ..BackupSample::default() };
+    let blocks_new_keys = hold::missing_backups(core, &secrets).ok()?.is_some();
+    let none =
+        BackupSample { saved_seal_epoch: Some(saved), blocks_new_keys, ..BackupSample::default() };
     let Some(scheduled) = scheduled else { return Some(none) };
     let last = scheduled.runs.last.as_ref();
     let store = scheduled.schedule.store.as_ref();
@@ -89,6 +94,7 @@ pub fn sample_backup_schedule(core: &NodeCore) -> Option<BackupSample> {
         failures: scheduled.runs.failures,
         due: scheduled.next_due_time(rekeyed),
         is_paused: scheduled.is_paused,
+        blocks_new_keys,
         keeps_too_many: !scheduled.runs.deletion_problem.is_empty(),
         is_unerased: !scheduled.runs.unerased.is_empty(),
         store_ca_expires: store.and_then(|store| last_expiry(store.ca.as_bytes())),
@@ -109,11 +115,8 @@ pub async fn list_stored_backups(
     /// The maximum number of backups that a schedule can keep.
     const LISTED_MAX: usize = 1_000;
     let row = &scheduled.schedule;
-    let archive = allowed_location::open_location(
-        &core.config.backup.allowed_locations(),
-        &row.destination,
-        row.store.as_ref(),
-    );
+    let archive =
+        allowed_location::open_backup_location(&core.config, &row.destination, row.store.as_ref());
     let archive = archive.map_err(|error| ScheduledBackupError::from(error).to_string())?;
     drop(scheduled);
     let entries = tokio::time::timeout(LIST_TIMEOUT, archive.entries()).await;

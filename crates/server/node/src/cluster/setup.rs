@@ -4,7 +4,8 @@ use std::{collections::BTreeMap, sync::Arc, time::Instant};
 
 use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
-use strongroom_base::NodeId;
+use strongroom_base::{NodeId, fields::is_loopback_address};
+use strongroom_model::DiskRoom;
 use strongroom_wire::peer::Setup;
 
 use super::probe::Probe;
@@ -73,6 +74,25 @@ pub fn setup_by_member(core: &NodeCore) -> BTreeMap<NodeId, Option<Arc<Setup>>> 
     let mut all: BTreeMap<_, _> = members.map(|node| (node, reported(node))).collect();
     all.insert(core.node, core.cluster.setup.latest());
     all
+}
+
+/// Returns the space that the members have for their state, or `None` if none has reported it.
+#[must_use]
+pub fn disk_room(core: &NodeCore) -> Option<DiskRoom> {
+    let setups = Vec::from_iter(setup_by_member(core).into_values().flatten());
+    Some(DiskRoom {
+        bytes: setups.iter().map(|it| it.room_bytes).min()?,
+        reserve_bytes: core.config.limits.disk_reserve_bytes,
+        is_short: setups.iter().any(|it| it.is_short_of_room),
+    })
+}
+
+/// Whether the cluster is only a trial: that of `dev`, or one whose members all have loopback
+/// addresses.
+#[must_use]
+pub fn is_trial(core: &NodeCore) -> bool {
+    let members = core.cluster.raft.status().members;
+    core.config.is_development || members.iter().all(|it| is_loopback_address(&it.member.address))
 }
 
 /// Whether this node can't use the backup and archive locations, while the leader reports that it

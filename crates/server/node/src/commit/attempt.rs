@@ -46,7 +46,7 @@ use self::{
     unreadable_row::UnreadableRow,
 };
 use crate::{
-    cluster::{ClusterParts, clock, disk_space::ClusterDiskSpace},
+    cluster::{ClusterParts, clock, disk_space::ClusterDiskSpace, setup},
     commit::{
         caller::UnverifiedCaller,
         errors, hold,
@@ -300,6 +300,18 @@ where
             drop(context);
             confirmed_time = current_time(core, caller).await?;
             continue;
+        }
+        if decision.needs_backups && !setup::is_trial(core) {
+            // No read set covers this check, so it needs a state that is newer than the request.
+            if confirmed_time == UnixMillis::default() {
+                drop((context, decision, result));
+                confirmed_time = read_index_time(core, caller).await?.max(UnixMillis(1));
+                continue;
+            }
+            let missing = hold::missing_backups(core, &context.secrets);
+            if let Some(missing) = missing.map_err(|error| errors::internal(&error))? {
+                return Err(errors::backups_required(missing));
+            }
         }
         if let Some(wait) = waits.next(core, decision.has_new_material, result.as_ref().err()) {
             drop((context, decision, result));

@@ -18,7 +18,7 @@ use strongroom_model as model;
 use strongroom_storage_targets::StorageLocation;
 
 use crate::{
-    commit::internal_transactions, core::NodeCore, replica::allowed_location::open_location,
+    commit::internal_transactions, core::NodeCore, replica::allowed_location::open_backup_location,
 };
 
 /// The cached connection to the location of scheduled backups. It is open only while this node is
@@ -61,9 +61,9 @@ impl BackupLocationClient {
             return Ok(Arc::clone(&open.archive));
         }
 
-        let allowed = core.config.backup.allowed_locations();
-        let archive = open_location(&allowed, &schedule.destination, schedule.store.as_ref())
-            .map_err(|error| anyhow::anyhow!("the destination {error}"))?;
+        let archive =
+            open_backup_location(&core.config, &schedule.destination, schedule.store.as_ref())
+                .map_err(|error| anyhow::anyhow!("the destination {error}"))?;
         let archive = Arc::new(archive);
         *connection = Some(CachedBackupConnection { archive: Arc::clone(&archive), opened_for });
         Ok(archive)

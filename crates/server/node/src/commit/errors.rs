@@ -85,6 +85,18 @@ pub(crate) fn backup_store_unavailable(cause: &str) -> Status {
     precondition(Reason::BackupStoreUnavailable, message)
 }
 
+/// Returns the error that refuses a new key, because nobody has decided to run without backups.
+#[must_use]
+pub(crate) fn backups_required(missing: strongroom_model::MissingBackups) -> Status {
+    let message = format!(
+        "no key can be created, imported or rotated, because {}. An administrator must run \
+         `strongroom backup schedule set PLACE`, or accept that keys are lost with the nodes: \
+         `strongroom doctor accept backups --reason TEXT`",
+        missing.cause()
+    );
+    precondition(Reason::BackupsRequired, message)
+}
+
 /// Returns the error for new key material that was committed, but has not reached the backup
 /// location in time. Losing the site would still lose it.
 #[must_use]

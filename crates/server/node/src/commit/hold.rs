@@ -7,11 +7,16 @@
 use std::time::{Duration, Instant};
 
 use strongroom_base::LogIndex;
-use strongroom_model::{BackupProgress, Refusal};
+use strongroom_model::{BackupProgress, MissingBackups, ReadError, Refusal};
 use strongroom_state::{ScanOrder, new_material};
 use tonic::Status;
 
-use crate::{cluster::setup, commit::errors, core::NodeCore};
+use crate::{
+    cluster::setup,
+    commit::{errors, internal_transactions},
+    core::NodeCore,
+    secrets::Secrets,
+};
 
 /// The longest wait of a request that has changed nothing yet.
 const WAIT_MAX: Duration = Duration::from_secs(4);
@@ -64,6 +69,17 @@ impl HoldWait {
         wait_until_all_released(core, deadline).await;
         Ok(())
     }
+}
+
+/// Returns why no key may be created, imported or rotated for lack of backups, if that is so.
+pub fn missing_backups(
+    core: &NodeCore,
+    secrets: &Secrets,
+) -> Result<Option<MissingBackups>, ReadError> {
+    if setup::is_trial(core) {
+        return Ok(None);
+    }
+    internal_transactions::decide_on(core, secrets, MissingBackups::find_unaccepted)
 }
 
 /// Whether continuous backup currently holds back new key material.

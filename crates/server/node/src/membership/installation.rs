@@ -10,6 +10,7 @@ use std::{
 
 use rustix::fs::Access;
 use strongroom_model as model;
+use strongroom_storage_targets::StoreOwner;
 use strongroom_wire::peer::Setup;
 
 use crate::{
@@ -17,6 +18,7 @@ use crate::{
     commit::internal_transactions,
     config::{PlaceConfig, shared},
     core::NodeCore,
+    replica::allowed_location::store_owner,
 };
 
 /// How often a node re-examines how it is installed, for its reports to the other members.
@@ -94,8 +96,12 @@ pub(super) fn host_of(address: &str) -> Option<&str> {
 fn inspect_locations(core: &NodeCore) -> (LocationAccess, bool) {
     let config = &core.config;
     let [backups, archive] = location_requirements(core).unwrap_or_default();
-    let access =
-        backups.access(&config.backup.allowed_locations()).max(archive.access(&config.audit));
+    let (for_backups, owner) = (config.backup.allowed_locations(), store_owner(config));
+    let archive_access = match archive.access(&for_backups, &owner) {
+        LocationAccess::Usable => LocationAccess::Usable,
+        _ => archive.access(&config.audit, &owner),
+    };
+    let access = backups.access(&for_backups, &owner).max(archive_access);
     let directory = backups.directory.as_ref().or(config.backup.directory.as_ref());
     (access, directory.is_some_and(|it| is_with_data(core, it)))
 }
@@ -107,10 +113,12 @@ fn inspect_machine(core: &NodeCore, are_backups_with_data: bool) -> Setup {
     let boot_id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id");
     let credentials = core.cluster.certificates.current();
     let issuer = strongroom_net::issuer_id(credentials.certificate());
+    let room_bytes = core.replica.disk.free_bytes().saturating_add(state_bytes);
     Setup {
         settings: shared::from_config(config),
         risks,
-        room_bytes: core.replica.disk.free_bytes().saturating_add(state_bytes),
+        room_bytes,
+        is_short_of_room: core.replica.disk.spare_bytes() < room_bytes / 4,
         machine: boot_id.unwrap_or_default(),
         issuer: issuer.map(|id| id.to_string()).unwrap_or_default(),
         trusted: credentials.ca_ids().iter().map(ToString::to_string).collect(),
@@ -162,14 +170,18 @@ impl LocationRequirements {
 
     /// Returns whether this node's settings and file system let it write to the backup or archive
     /// location.
-    fn access(&self, config: &PlaceConfig) -> LocationAccess {
+    fn access(&self, config: &PlaceConfig, owner: &StoreOwner) -> LocationAccess {
         match (&self.directory, &config.directory) {
             (None, _) if self.is_plain_http && !config.allow_http => LocationAccess::Forbidden,
             (None, _) => LocationAccess::Usable,
             (Some(needed), Some(allowed)) if !needed.starts_with(allowed) => {
                 LocationAccess::Forbidden
             }
-            (Some(needed), Some(_)) if is_writable_directory(needed) => LocationAccess::Usable,
+            (Some(needed), Some(_))
+                if is_writable_directory(needed) && owner.has_store_in(needed) =>
+            {
+                LocationAccess::Usable
+            }
             (Some(_), _) => LocationAccess::Lacking,
         }
     }

@@ -58,6 +58,8 @@ pub struct BackupSample {
     pub due: UnixMillis,
     /// Whether the schedule has been paused since a restore.
     pub is_paused: bool,
+    /// Whether no key can be created, because nobody has decided to run without backups.
+    pub blocks_new_keys: bool,
     /// Whether old backups could not be deleted.
     pub keeps_too_many: bool,
     /// Whether the newest scheduled backup may still contain deleted key material.

@@ -64,6 +64,8 @@ kinds! {
     BackupVanished = "backup_vanished",
     /// Old backups were not deleted.
     BackupsNotDeleted = "backups_not_deleted",
+    /// No key can be created, because nobody has decided to run without backups.
+    BackupsRequired = "backups_required",
     /// This node's own certificate, or a CA that it trusts, is about to expire.
     CertificateExpiry = "certificate_expiry",
     /// New certificate files can't be used.
@@ -115,6 +117,8 @@ kinds! {
     Removed = "removed",
     /// Rows remain encrypted under old barrier epochs.
     Rewrite = "rewrite",
+    /// An automatic rotation waits, because no backup would get its new version.
+    RotationPostponed = "rotation_postponed",
     /// A scheduled deletion or rotation fails.
     ScheduledTasks = "scheduled_tasks",
     /// The members have different settings.

@@ -1,14 +1,16 @@
-//! Opens a backup or archive location, if this node's configuration allows it.
+//! Opens the location of backups, the archive or a feed, if this node's configuration allows it.
 
 use std::path::{Component, Path};
 
+use strongroom_base::ClusterId;
 use strongroom_model::ObjectStoreAccess;
 use strongroom_storage_targets::{
-    BucketUrl, ObjectStoreConfigError, ObjectStoreCredentials, ObjectStoreSettings, StorageLocation,
+    BucketUrl, ObjectStoreConfigError, ObjectStoreCredentials, ObjectStoreSettings,
+    StorageLocation, StoreOwner,
 };
 use zeroize::Zeroizing;
 
-use crate::config::PlaceConfig;
+use crate::config::{Config, FeedsConfig, PlaceConfig};
 
 /// Why a backup or archive location can't be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -44,10 +46,49 @@ impl LocationError {
     }
 }
 
-/// Opens a client for a backup or archive location, after checking that `config` allows it. Sends
-/// no request to the location.
-pub fn open_location(
+/// Returns this cluster as the owner of a directory for backups or the archive.
+#[must_use]
+pub fn store_owner(config: &Config) -> StoreOwner {
+    StoreOwner { cluster: config.cluster.id.to_string(), is_feed: false }
+}
+
+/// Opens a client for a backup location, without sending a request to it.
+pub fn open_backup_location(
+    config: &Config,
+    destination: &str,
+    store: Option<&ObjectStoreAccess>,
+) -> Result<StorageLocation, LocationError> {
+    open_location(&config.backup.allowed_locations(), store_owner(config), destination, store)
+}
+
+/// Opens a client for an audit archive, which may also be wherever backups may be.
+pub fn open_archive_location(
+    config: &Config,
+    destination: &str,
+    store: Option<&ObjectStoreAccess>,
+) -> Result<StorageLocation, LocationError> {
+    open_backup_location(config, destination, store)
+        .or_else(|_| open_location(&config.audit, store_owner(config), destination, store))
+}
+
+/// Opens a client for the directory or bucket of a feed.
+pub fn open_feed_location(
+    config: &FeedsConfig,
+    cluster: ClusterId,
+    destination: &str,
+    store: Option<&ObjectStoreAccess>,
+) -> Result<StorageLocation, LocationError> {
+    let allowed =
+        PlaceConfig { directory: config.directory.clone(), allow_http: config.allow_http };
+    let owner = StoreOwner { cluster: cluster.to_string(), is_feed: true };
+    open_location(&allowed, owner, destination, store)
+}
+
+/// Opens a client for a location, after checking that `config` allows it. Sends no request to the
+/// location. A directory counts as down unless it has the marker or the files of `owner`.
+fn open_location(
     config: &PlaceConfig,
+    owner: StoreOwner,
     destination: &str,
     store: Option<&ObjectStoreAccess>,
 ) -> Result<StorageLocation, LocationError> {
@@ -61,7 +102,7 @@ pub fn open_location(
         return match (store, allowed) {
             (Some(_), _) => Err(LocationError::Keys),
             (None, false) => Err(LocationError::Directory),
-            (None, true) => Ok(StorageLocation::directory(path)),
+            (None, true) => Ok(StorageLocation::directory_of(path, owner)),
         };
     }
     let url = BucketUrl::parse(destination).map_err(|_| LocationError::Form)?;
@@ -93,7 +134,11 @@ mod tests {
 
     fn refusal(destination: &str, store: Option<&ObjectStoreAccess>) -> Option<LocationError> {
         let config = PlaceConfig { directory: Some("/backup".into()), allow_http: false };
-        open_location(&config, destination, store).err()
+        open_location(&config, owner(), destination, store).err()
+    }
+
+    fn owner() -> StoreOwner {
+        StoreOwner { cluster: "cluster".to_owned(), is_feed: false }
     }
 
     fn store(endpoint: &str, secret: &[u8]) -> ObjectStoreAccess {
@@ -117,7 +162,7 @@ mod tests {
         for path in ["/backup", "/backup/keys/"] {
             assert_eq!(refusal(path, None), None, "{path}");
         }
-        let nowhere = open_location(&PlaceConfig::default(), "/backup", None);
+        let nowhere = open_location(&PlaceConfig::default(), owner(), "/backup", None);
         assert_eq!(nowhere.err(), Some(LocationError::Directory));
     }
 

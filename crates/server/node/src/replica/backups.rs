@@ -26,7 +26,7 @@ pub struct BackupProgressTracker {
     /// The index of the last batch that contained more than an update of the backup progress.
     last_batch: AtomicU64,
     /// The data disk's free space. While it is low, log entries are not kept for continuous backup.
-    disk: Arc<DiskSpaceMonitor>,
+    pub(super) disk: Arc<DiskSpaceMonitor>,
     /// The size of the Raft log up to which entries are kept for continuous backup that has not
     /// copied them yet.
     log_bytes_max: u64,

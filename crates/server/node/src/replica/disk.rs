@@ -44,6 +44,11 @@ impl DiskSpaceMonitor {
         self.free_bytes.load(Ordering::Relaxed)
     }
 
+    /// Returns the free bytes beyond the reserve at the last measurement.
+    pub fn spare_bytes(&self) -> u64 {
+        self.free_bytes().saturating_sub(self.reserve_bytes)
+    }
+
     /// Whether less than the reserve is free. Key operations are then refused, but revoking,
     /// sealing and pruning continue.
     pub fn is_low(&self) -> bool {

@@ -218,6 +218,10 @@ impl ApplyObserver for NodeApplyObserver {
         self.backups.needs_log_after(log_bytes)
     }
 
+    fn spare_disk_bytes(&self) -> u64 {
+        self.backups.disk.spare_bytes()
+    }
+
     fn published(&self, took: Duration) {
         self.metrics.apply_seconds.observe(took.as_secs_f64());
     }

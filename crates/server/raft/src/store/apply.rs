@@ -49,6 +49,11 @@ pub trait ApplyObserver: Send + Sync {
         let _ = log_bytes;
         None
     }
+
+    /// Returns how much more the node may write to its disk. Called on another thread.
+    fn spare_disk_bytes(&self) -> u64 {
+        u64::MAX
+    }
 }
 
 /// An error in changing the replicated state. Each one stops Raft on this node.

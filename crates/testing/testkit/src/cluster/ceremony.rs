@@ -159,6 +159,11 @@ impl Cluster {
         }
         let administrator = self.init_secrets().administrator_token;
         let caller = self.administrator(self.node(1));
+        if self.namespaces.is_some() {
+            // Members with addresses of their own are no trial.
+            let acceptance = serde_json::json!({ "risk_id": "backups", "reason": "a test" });
+            caller.call("Cluster/AcceptRisk", acceptance).await.explain("no backups")?;
+        }
         let tenant = TestTenant {
             user: caller.create_token("application", Role::User).await.explain("a token")?.token,
             auditor: caller.create_token("auditor", Role::Auditor).await.explain("a token")?.token,

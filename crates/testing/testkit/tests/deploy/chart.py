@@ -8,7 +8,7 @@ from pathlib import Path
 import chart_alerts
 import chart_certificates
 from common import DIST, TOOLS, Aws, Load, blocks, commands, isolate, prometheus_programs, say, sh, until
-from helm_release import ONE_MACHINE, has_members, hook_logs, kept, kubectl, members, notes, pods, service, start_kubernetes, strongroom, with_holders
+from helm_release import ONE_MACHINE, WITHOUT_BACKUPS, has_members, hook_logs, kept, kubectl, members, notes, pods, service, start_kubernetes, strongroom, with_holders
 
 PAGE = "kubernetes.md"
 INSTALL, CHECK, UPGRADE, REPLACE = commands(PAGE)
@@ -41,7 +41,7 @@ say("helm install has ended")
 sh("\n".join(notes("strongroom")) + "\numask 077; age -d -i alice.key -o token administrator-token.age")
 has_members([1, 2, 3])
 assert "(bob)" in strongroom("share verify --share-file share-bob.age --identity bob.key")
-assert "4.00 GiB" in strongroom("audit retention show")
+until("the default archive", lambda: "default: archived events are pruned" in strongroom("audit retention show"))
 backup = until("a backup", lambda: list(Path("volumes/backups").glob("*.srb")))[0]
 sh(f"strongroom backup verify {backup} --share-file share-bob.age --share-file share-carol.age --identity bob.key --identity carol.key")
 texts = [base64.b64decode(value) for it in kubectl("get secrets")["items"] for value in it.get("data", {}).values()]
@@ -158,7 +158,9 @@ until("the pod is refused", lambda: "DENIED" in sh("kubectl -n shop logs orders"
 say("a changed key of a holder is refused, and a removed service account is locked out")
 sh("helm uninstall strongroom --wait; rm ca.pem")
 
-Path("values.yaml").write_text(ONE_MACHINE + "apply: { keys: { first: {} } }\n")
+Path("values.yaml").write_text(ONE_MACHINE)
+assert "backup.destination" in sh(f"! helm template manual {CHART} -f values.yaml 2>&1")
+Path("values.yaml").write_text(ONE_MACHINE + f"apply: {{ keys: {{ first: {{}} }}, {WITHOUT_BACKUPS} }}\n")
 sh(f"helm install manual {CHART} -f values.yaml")
 for number in range(3):
     until("the pods run", lambda: "uninitialised" in sh(f"kubectl exec manual-strongroom-{number} -- strongroom status", check=False))

@@ -26,7 +26,7 @@ def check(chart, promtool):
 
 def render(chart, release, feature):
     namespace, name = release.split("/")
-    values = f"monitoring.serviceMonitor={str(feature == 'rules').lower()},monitoring.{feature}=true,monitoring.runbookUrl=https://example.com/runbook"
+    values = f"apply.cluster.accepted_risks.backups=test,monitoring.serviceMonitor={str(feature == 'rules').lower()},monitoring.{feature}=true,monitoring.runbookUrl=https://example.com/runbook"
     return sh(f"helm template {name} {chart} --namespace {namespace} --set {values} --show-only templates/monitoring.yaml")
 
 

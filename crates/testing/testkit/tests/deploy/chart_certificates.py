@@ -4,7 +4,7 @@ import json
 from pathlib import Path
 
 from common import say, sh
-from helm_release import ONE_MACHINE, kubectl
+from helm_release import ONE_MACHINE, WITHOUT_BACKUPS, kubectl
 
 CLUSTER_ID = "00000000-0000-4000-8000-000000000000"
 
@@ -27,7 +27,7 @@ def check(chart):
     holders = {name: sh(f"age-keygen -y {name}.key").strip() for name in ("alice", "bob")}
     certificates = {"createIssuer": True, "trustedCas": sh("cat old/ca.pem new/ca.pem")}
     Path("two.json").write_text(json.dumps({"clusterId": CLUSTER_ID, "holders": holders, "unsealer": {"generate": True}, "certificates": certificates}))
-    Path("values.yaml").write_text(ONE_MACHINE)
+    Path("values.yaml").write_text(ONE_MACHINE + f"apply: {{ {WITHOUT_BACKUPS} }}\n")
     sh(f"helm install two {chart} -f values.yaml -f two.json --wait; helm test two")
     say("nodes, fronts and jobs under two CAs work together")
 

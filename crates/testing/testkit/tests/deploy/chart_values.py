@@ -16,6 +16,8 @@ class StrictLoader(yaml.SafeLoader):
 
 def render(chart, flags=""):
     """The manifests by `Kind/name`."""
+    if "-f " not in flags:
+        flags += f" --set {'strongroom.' if chart == 'parent' else ''}apply.cluster.accepted_risks.backups=test"
     manifests = yaml.load_all(sh(f"helm template strongroom {chart} --namespace kms --skip-tests {flags}"), StrictLoader)
     return {f"{it['kind']}/{it['metadata']['name']}": it for it in manifests if it}
 

@@ -40,7 +40,7 @@ def make_fit_for_production():
     sh("""for name in ann bob; do strongroom token create --user $name --role administrator --token-out for-$name.token
 strongroom --token-file for-$name.token token renew --token-out $name.token; done
 for number in 1 2 3; do strongroom share verify --share-file share-$number.txt; done
-for risk in backup-site ca-key audit-limit machines shared-address holder-files manual-unseal monitoring; do strongroom doctor accept $risk --reason test; done""")
+for risk in backup-site ca-key machines shared-address holder-files manual-unseal monitoring; do strongroom doctor accept $risk --reason test; done""")
     os.environ["STRONGROOM_TOKEN_FILE"] = f"{here}/ann.token"
     sh(with_approvals("strongroom user revoke root; strongroom approval rule on"))
 
@@ -90,6 +90,8 @@ start_site("pki")
 sh(f"strongroom --profile operator init --shares 3 --share-dir shares; cp shares/share-* .; {UNSEAL}")
 os.environ["STRONGROOM_TOKEN_FILE"] = f"{here}/shares/administrator-token.txt"
 sh("strongroom cluster ca adopt pki; strongroom token create --user app --role policy --token-out app.token")
+fails("BACKUPS_REQUIRED", sh, "strongroom key create")
+sh("strongroom doctor accept backups --reason 'not yet'")
 os.environ["KEY"] = json.loads(sh("strongroom key create --output json"))["key_metadata"]["key_id"]
 sh("strongroom key allow $KEY --user app")
 make_fit_for_production()
@@ -110,7 +112,7 @@ sh("mkdir saved-ca; cp pki/ca.pem pki/ca-key.pem saved-ca; rm -r pki")
 fails("belongs to the cluster", sh, f"CLUSTER_ID=11111111-1111-4111-8111-111111111111; {CERTIFY}")
 sh(CERTIFY)
 start_site("new")
-sh(with_approvals(RESTORE + PROTECT))
+sh(with_approvals(RESTORE + 'test "$(strongroom key create 2>&1 | grep -c BACKUPS_REQUIRED)" = 1\n' + PROTECT))
 sh("strongroom --ca saved-ca/ca.pem status")
 decrypt_all()
 say("the site is restored")

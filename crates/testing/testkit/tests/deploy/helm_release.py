@@ -6,6 +6,7 @@ import re
 import control_plane
 from common import on_failure, say, sh, until
 
+WITHOUT_BACKUPS = "cluster: { accepted_risks: { backups: a test } }"
 ONE_MACHINE = "node: { antiAffinity: preferred, resources: { requests: { cpu: 10m } } }\n"
 
 

@@ -82,7 +82,7 @@ PLACES = f'[backup]\ndirectory = "{here}"\n[feeds]\nallow_http = true\n'
 main = Cluster("strongroom", 7400)
 # In memory, so that no sync is slow by itself.
 sh("for it in strongroom/data-{1,2,3}; do mkdir $it; mount -t tmpfs -o size=2g,mode=700 none $it; done")
-sh("openssl rand -base64 32 >unseal.key; mkdir -p objects backups gone/backups")
+sh("openssl rand -base64 32 >unseal.key; mkdir -p objects backups gone/backups forked")
 main.configure(PLACES + f'[[unsealers]]\nname = "file"\nkey_file = "{here}/unseal.key"\n[limits]\nrates = ["GenerateRandom=1"]\n')
 main.configure(blocks("monitoring.md", "toml")[0].replace("collector", "127.0.0.1") + "sample = 0\n")
 main.form("--unsealer file")
@@ -228,7 +228,7 @@ late = Cluster("late", 7600, nodes=1, before=clock("-10d"), days=12)
 late.configure(PLACES)
 late.form()
 late.run(f"key schedule-deletion {key_of(late)} --duration 7d")
-late.run(f"backup schedule set {here}/gone/backups")
+late.run(f"backup schedule set {here}/gone/backups --no-continuous")
 late.run("audit feed create down http://127.0.0.1:1/")
 key_of(late)
 with cause("late", "ScheduleLate", "KeysInNoBackup", "NodeSealed", "NoNodeUnsealed", "StateUnverified", "CertificateEnds", "CertificateEndsSoon"):
@@ -247,7 +247,7 @@ unfired.remove("Warning")
 forked = Cluster("forked", 7800, nodes=1)
 forked.configure(PLACES)
 monitor(forked.form())
-forked.run(f"backup schedule set {here}/forked --continuous --hold-new-material")
+forked.run(f"backup schedule set {here}/forked")
 with cause("forked", "BackupForked"):
     for disk in "cp -a forked/data-1 image", "rm -r forked/data-1; mv image forked/data-1":
         key_of(forked)

@@ -1,6 +1,7 @@
 //! The audit log stays within its limits, and what leaves the nodes can still be read and proven.
 
 mod archive;
+mod defaults;
 mod feeds;
 mod retention;
 

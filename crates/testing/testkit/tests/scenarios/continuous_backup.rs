@@ -1,6 +1,7 @@
 //! The copied log brings back what is newer than the last backup.
 
 pub(crate) mod damage;
+mod defaults;
 mod destroyed_keys;
 mod exposure;
 mod forks;
@@ -128,7 +129,10 @@ impl Site {
     /// The files of the directory with this in their names, in the order of their names.
     fn files(&self, part: &str) -> Vec<PathBuf> {
         let mut files = files_under(self.folder.path()).unwrap();
-        files.retain(|file| name(file).contains(part) && file.extension().unwrap() != "tmp");
+        files.retain(|file| {
+            name(file).contains(part)
+                && file.extension().is_some_and(|it| it == "srb" || it == "srl")
+        });
         files.sort();
         files
     }
@@ -143,7 +147,7 @@ impl Site {
 
     /// Sets a schedule without the log, and waits for its first backup.
     async fn schedule_backups(&self, place: &str) {
-        self.says(&format!("backup schedule set {place}"), 0, "");
+        self.says(&format!("backup schedule set {place} --no-continuous"), 0, "");
         until("the first backup", async || self.schedule()["last_ms"] != 0).await;
     }
 

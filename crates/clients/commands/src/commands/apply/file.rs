@@ -320,6 +320,15 @@ impl File {
         settings.collect()
     }
 
+    /// Returns whether the file has a backup schedule, or accepts the risk of having none.
+    pub(crate) fn decides_about_backups(&self) -> bool {
+        self.cluster.as_ref().is_some_and(|cluster| {
+            let mut accepted = cluster.accepted_risks.iter().flat_map(BTreeMap::keys);
+            cluster.backups.is_some()
+                || accepted.any(|id| id == strongroom_base::fields::RISK_NO_BACKUPS)
+        })
+    }
+
     /// Reads and validates an apply file in TOML or JSON, and loads the documents that it refers
     /// to.
     pub fn read(path: &Path) -> anyhow::Result<Self> {

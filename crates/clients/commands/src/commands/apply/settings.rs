@@ -2,7 +2,7 @@
 //! restore counts as different from the file.
 
 use anyhow::ensure;
-use strongroom_base::fields::{RISK_REASON_RULE, is_risk_reason};
+use strongroom_base::fields::{RISK_NO_BACKUPS, RISK_REASON_RULE, is_risk_reason};
 use strongroom_client::proto::*;
 
 use super::{ApplyPlan, changed_value, file::Cluster};
@@ -33,20 +33,10 @@ fn parse_setting<T, E: ToString>(
 }
 
 impl ApplyPlan<'_> {
-    /// Plans the changes to the backup schedule, audit settings, accepted risks, permission
-    /// settings and approval rule.
-    pub(super) async fn plan_settings(
-        &mut self,
-        cluster: &Cluster,
-        environment: &Environment,
-    ) -> anyhow::Result<()> {
+    /// Plans turning the second-person rule on or off.
+    pub(super) async fn plan_approval_rule(&mut self, cluster: &Cluster) -> anyhow::Result<()> {
         let client = self.client;
-        self.plan_backup_schedule(cluster, environment).await?;
-        self.plan_audit_settings(cluster, environment).await?;
-        self.plan_accepted_risks(cluster).await?;
         "cluster".clone_into(&mut self.subject);
-        // The approval rule comes last, so that the other changes of this file don't need approval
-        // under it.
         if cluster.second_person.is_some() {
             let current = client.list_pending_changes(ListPendingChangesRequest {}).await?;
             if let Some(&required) =
@@ -62,44 +52,63 @@ impl ApplyPlan<'_> {
         Ok(())
     }
 
-    /// Plans which risks to accept or reopen. Only the reasons are compared, so that a run does not
-    /// extend an existing acceptance to new users.
-    async fn plan_accepted_risks(&mut self, cluster: &Cluster) -> anyhow::Result<()> {
-        let (client, Some(wanted)) = (self.client, &cluster.accepted_risks) else { return Ok(()) };
+    /// Returns the requests that accept or reopen risks. Only the reasons are compared, so that a run
+    /// does not extend an existing acceptance to new users.
+    pub(super) async fn compare_risks(
+        &mut self,
+        cluster: &Cluster,
+        sets_schedule: bool,
+    ) -> anyhow::Result<Vec<AcceptRiskRequest>> {
+        let Some(wanted) = &cluster.accepted_risks else { return Ok(Vec::new()) };
         "cluster.accepted_risks".clone_into(&mut self.subject);
-        let risks = client.list_risks(ListRisksRequest {}).await?.risks;
+        let risks = self.client.list_risks(ListRisksRequest {}).await?.risks;
         let ids: Vec<_> = risks.iter().map(|risk| risk.id.as_str()).collect();
         for (id, reason) in wanted {
             ensure!(ids.contains(&id.as_str()), "{id} is none of the risks: {}", ids.join(", "));
             ensure!(is_risk_reason(reason.trim()), "the reason for {id} {RISK_REASON_RULE}");
         }
-        for risk in risks {
+        let requests = risks.into_iter().filter_map(|risk| {
             let reason = wanted.get(&risk.id).map_or("", |reason| reason.trim()).to_owned();
-            if reason != risk.reason {
-                let withdraw = reason.is_empty();
-                let change = format!("{} {}", if withdraw { "reopen" } else { "accept" }, risk.id);
-                self.add_change(
-                    change,
-                    client.accept_risk(AcceptRiskRequest { risk_id: risk.id, reason, withdraw }),
-                );
-            }
-        }
-        Ok(())
+            // Setting the schedule withdraws this acceptance.
+            let present =
+                if sets_schedule && risk.id == RISK_NO_BACKUPS { "" } else { &risk.reason };
+            let withdraw = reason.is_empty();
+            (reason != present).then_some(AcceptRiskRequest { risk_id: risk.id, reason, withdraw })
+        });
+        Ok(requests.collect())
     }
 
-    /// Plans setting the backup schedule, if it differs from the file's or is suspended.
-    async fn plan_backup_schedule(
+    /// Plans the requests of [`Self::compare_risks`].
+    pub(super) fn plan_risks(&mut self, requests: Vec<AcceptRiskRequest>) {
+        "cluster.accepted_risks".clone_into(&mut self.subject);
+        for request in requests {
+            let verb = if request.withdraw { "reopen" } else { "accept" };
+            self.add_change(
+                format!("{verb} {}", request.risk_id),
+                self.client.accept_risk(request),
+            );
+        }
+    }
+
+    /// Plans setting the backup schedule, if it differs from the file's, is suspended, or has never
+    /// worked. Returns whether it does.
+    pub(super) async fn plan_backup_schedule(
         &mut self,
         cluster: &Cluster,
         environment: &Environment,
-    ) -> anyhow::Result<()> {
-        let (client, Some(backups)) = (self.client, &cluster.backups) else { return Ok(()) };
+    ) -> anyhow::Result<bool> {
+        let (client, Some(backups)) = (self.client, &cluster.backups) else { return Ok(false) };
         "cluster.backups".clone_into(&mut self.subject);
         let response = on_first_available_node(client, async |node| {
             node.get_backup_schedule(GetBackupScheduleRequest::default()).await
         })
         .await?;
         let current = response.schedule.as_ref();
+        let was_continuous = current.map(BackupSchedule::continuous);
+        let continuous = backups.continuous.or(was_continuous).unwrap_or(true);
+        // As on the command line, the hold is turned on and off together with copying.
+        let present_hold =
+            current.filter(|it| it.continuous()).map(BackupSchedule::hold_new_material);
         let wanted = BackupSchedule {
             every_hours: parse_setting("every", backups.every.as_deref(), parse_hours)?
                 .or(current.map(|it| it.every_hours))
@@ -107,10 +116,10 @@ impl ApplyPlan<'_> {
             keep: backups.keep.or(current.map(|it| it.keep)).unwrap_or(30),
             destination: backups.destination.clone(),
             object_store: backups.store.object_store_for(&backups.destination, environment)?,
-            continuous: backups.continuous.or(current.and_then(|it| it.continuous)),
+            continuous: Some(continuous),
             hold_new_material: backups
                 .hold_new_material
-                .or(current.and_then(|it| it.hold_new_material)),
+                .or(Some(continuous && present_hold.unwrap_or(true))),
             keep_log_hours: parse_setting(
                 "keep_log",
                 backups.keep_log.as_deref(),
@@ -128,28 +137,46 @@ impl ApplyPlan<'_> {
             );
             parts.join(", ")
         };
-        let is_same = |it: &BackupSchedule| {
-            text(it) == text(&wanted)
+        let runs = response.backups.clone().unwrap_or_default();
+        let has_never_worked = runs.last_ms == 0 && runs.failures > 0;
+        let keeps_location = current.is_some_and(|it| {
+            it.destination == wanted.destination
                 && visible_store_settings(it.object_store.as_ref())
                     == visible_store_settings(wanted.object_store.as_ref())
-        };
-        if !current.is_some_and(is_same) || response.backups.is_some_and(|it| it.next_ms == 0) {
-            let change = format!("{} → {}", current.map_or("none".to_owned(), text), text(&wanted));
-            self.add_change(change, async move {
-                let is_continuous = wanted.continuous();
-                schedule::set_backup_schedule(client, wanted).await?;
-                if is_continuous {
-                    schedule::wait_until_restorable(client).await?;
-                }
-                anyhow::Ok(())
-            });
+        }) && runs.next_ms != 0
+            && !has_never_worked;
+        let (before, after) = (current.map_or("none".to_owned(), text), text(&wanted));
+        if keeps_location && before == after {
+            return Ok(false);
         }
-        Ok(())
+        let waits = !keeps_location || wanted.hold_new_material() || was_continuous == Some(false);
+        let request = if keeps_location && wanted.object_store.is_none() {
+            // Naming the directory would make a store of its mount point if the share is gone.
+            let update = BackupScheduleUpdate {
+                every_hours: Some(wanted.every_hours),
+                keep: Some(wanted.keep),
+                continuous: wanted.continuous,
+                hold_new_material: wanted.hold_new_material,
+                keep_log_hours: wanted.keep_log_hours,
+                ..<_>::default()
+            };
+            SetBackupScheduleRequest { update: Some(update), ..<_>::default() }
+        } else {
+            SetBackupScheduleRequest { schedule: Some(wanted), ..<_>::default() }
+        };
+        self.add_change(format!("{before} → {after}"), async move {
+            schedule::set_backup_schedule(client, request).await?;
+            if waits {
+                schedule::wait_until_restorable(client).await?;
+            }
+            anyhow::Ok(())
+        });
+        Ok(true)
     }
 
     /// Plans the audit archive and the audit retention. The archive comes first, because without it
     /// the retention would delete events permanently.
-    async fn plan_audit_settings(
+    pub(super) async fn plan_audit_settings(
         &mut self,
         cluster: &Cluster,
         environment: &Environment,
@@ -168,7 +195,13 @@ impl ApplyPlan<'_> {
                     && visible_store_settings(it.object_store.as_ref())
                         == visible_store_settings(wanted.object_store.as_ref())
             };
-            if !current.archive.as_ref().is_some_and(is_same) || current.archive_rests {
+            let has_never_worked =
+                !current.archive_problem.is_empty() && current.unarchived_sequence == 0;
+            if !current.archive.as_ref().is_some_and(is_same)
+                || current.archive_rests
+                || current.archive_is_default
+                || has_never_worked
+            {
                 let change = format!(
                     "{} → {}",
                     current.archive.as_ref().map_or("none", |it| &it.destination),
@@ -209,12 +242,18 @@ impl ApplyPlan<'_> {
             };
             let change = format!(
                 "{} → {}",
-                current.retention.map_or("keep all".to_owned(), text),
+                current.retention.map_or_else(
+                    || if current.retention_is_default { "default" } else { "keep all" }.to_owned(),
+                    text
+                ),
                 text(wanted)
             );
             self.add_change(
                 change,
-                client.set_audit_retention(SetAuditRetentionRequest { retention: Some(wanted) }),
+                client.set_audit_retention(SetAuditRetentionRequest {
+                    retention: Some(wanted),
+                    use_default: false,
+                }),
             );
         }
         Ok(())

@@ -28,9 +28,11 @@ pub(crate) enum RetentionCommand {
 
 #[derive(Args)]
 #[command(group(ArgGroup::new("limit").required(true).multiple(true)), after_help = "\
-The nodes delete the oldest events, in blocks of 256, as soon as either limit is exceeded. With
-an archive (`strongroom audit archive set`), they delete only events that they have read back
-from it. Without an archive, deleted events are permanently lost, so set the archive first.
+By default, the nodes keep 4 GiB or a quarter of the smallest disk, and delete only archived events.
+
+With limits, they delete the oldest events, in blocks of 256, as soon as either limit is exceeded.
+With an archive, they delete only events that they have read back from it. Without an archive,
+deleted events are permanently lost.
 
 Example:
   strongroom audit retention set --max-age 90d --max-size 4GiB")]
@@ -41,9 +43,12 @@ pub(crate) struct RetentionArgs {
     /// Delete the oldest events when the log exceeds this size on a node, such as 500MiB or 20GB
     #[arg(long, value_name = "SIZE", value_parser = parse_size, group = "limit")]
     max_size: Option<u64>,
-    /// Remove the limits
+    /// Keep all events on the nodes; once the disk is full, all key operations are refused
     #[arg(long, group = "limit", conflicts_with_all = ["max_age", "max_size", "if_archive_fails"])]
     keep_all: bool,
+    /// Return to the default retention
+    #[arg(long, group = "limit", conflicts_with_all = ["max_age", "max_size", "if_archive_fails", "keep_all"])]
+    default: bool,
     /// What to do with events beyond the limits while the archive can't be written, or while a feed
     /// fails and there is no archive [default: keep]
     #[arg(long, value_name = "CHOICE")]
@@ -83,7 +88,7 @@ pub(crate) fn parse_size(text: &str) -> Result<u64, &'static str> {
 
 #[derive(Subcommand)]
 pub(crate) enum ArchiveCommand {
-    /// Set the archive's location; if you move it, copy its files there first
+    /// Set the archive's location; if you move one that you have set, copy its files there first
     Set(ArchiveArgs),
     /// Show the retention limits, the archive, and which events the nodes store
     Show,
@@ -99,8 +104,8 @@ The unsealed leader writes the archive, and every node reads it. The cluster sto
 store's credentials, encrypted like its other data. Use credentials that can read, write and list
 below this prefix.
 
-Nodes use a directory only if their configuration allows it (audit.directory), and a store without TLS only
-with audit.allow_http.
+Without this command, the archive is in the backup location. Nodes use a directory, or a store
+without TLS, only if the section [audit] or [backup] of their configuration allows it.
 
 Example:
   strongroom audit archive set s3://audit/strongroom --endpoint https://minio.example:9000")]
@@ -119,12 +124,13 @@ pub(super) async fn run_retention_command(
     session: &CommandSession,
 ) -> anyhow::Result<()> {
     if let RetentionCommand::Set(args) = command {
-        let retention = Some(AuditRetention {
+        let retention = (!args.default).then_some(AuditRetention {
             max_age_seconds: args.max_age.unwrap_or(0),
             max_bytes: args.max_size.unwrap_or(0),
             discard_unarchived: args.if_archive_fails == Some(ArchiveFailureAction::Discard),
         });
-        let set = session.client.set_audit_retention(SetAuditRetentionRequest { retention });
+        let request = SetAuditRetentionRequest { retention, use_default: args.default };
+        let set = session.client.set_audit_retention(request);
         await_change(session.output, "setting the retention", set).await?;
     }
     print_audit_settings(session).await
@@ -178,7 +184,18 @@ async fn print_audit_settings(session: &CommandSession) -> anyhow::Result<()> {
         format!("{events} events since {since}, about {bytes}"),
         CellTone::Plain,
     )];
+    let is_archiving = settings.archive.is_some() && !settings.archive_rests;
     facts.push(match settings.retention {
+        None if settings.retention_is_default && is_archiving => {
+            let text = match settings.default_max_bytes {
+                _ if settings.prunes_only_for_space => {
+                    "before a disk fills, until you set a retention".to_owned()
+                }
+                0 => "not yet".to_owned(),
+                bytes => format!("beyond {}", HumanBytes(bytes)),
+            };
+            ("limits", format!("default: archived events are pruned {text}"), CellTone::Plain)
+        }
         None => {
             ("limits", "none: the log grows until the disk is full".to_owned(), CellTone::Warning)
         }
@@ -228,11 +245,11 @@ async fn print_audit_settings(session: &CommandSession) -> anyhow::Result<()> {
             ));
         }
     }
-    facts.extend(
-        settings
-            .archive_rests
-            .then(|| ("archiving", PAUSED_SINCE_RESTORE.to_owned(), CellTone::Bad)),
-    );
+    let paused = match settings.archive_is_default {
+        true => "paused since the restore: set the backup schedule again",
+        false => PAUSED_SINCE_RESTORE,
+    };
+    facts.extend(settings.archive_rests.then(|| ("archiving", paused.to_owned(), CellTone::Bad)));
     let problem = Some(settings.archive_problem).filter(|problem| !problem.is_empty());
     facts.extend(problem.map(|problem| ("archiving fails", problem, CellTone::Bad)));
     facts.extend(settings.forked.then(|| {
@@ -253,12 +270,16 @@ fn audit_settings_json(settings: &GetAuditSettingsResponse) -> serde_json::Value
         let store = it.object_store.as_ref();
         json!({ "destination": it.destination, "folder": settings.archive_folder,
             "endpoint": store.map(|it| &it.endpoint), "access_key_id": store.map(|it| &it.access_key_id),
-            "rests": settings.archive_rests, "problem": settings.archive_problem })
+            "rests": settings.archive_rests, "problem": settings.archive_problem,
+            "is_default": settings.archive_is_default })
     });
     json!({ "retention": retention, "archive": archive, "forked": settings.forked,
         "first_sequence": settings.first_sequence, "first_committed_ms": settings.first_committed_ms,
         "unarchived_sequence": settings.unarchived_sequence, "next_sequence": settings.next_sequence,
-        "retained_bytes": settings.retained_bytes, "awaits_archive": settings.awaits_archive })
+        "retained_bytes": settings.retained_bytes, "awaits_archive": settings.awaits_archive,
+        "retention_is_default": settings.retention_is_default,
+        "default_max_bytes": settings.default_max_bytes,
+        "prunes_only_for_space": settings.prunes_only_for_space })
 }
 
 #[cfg(test)]

@@ -7,12 +7,11 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use clap::{Args, Subcommand};
 use strongroom_admin_workflows::Calls as _;
+use strongroom_client::Client;
 use strongroom_client::proto::{
-    BackupSchedule, BackupScheduleUpdate, ChangedSetting, GetBackupScheduleRequest,
-    GetBackupScheduleResponse, ObjectStore, RemoveBackupScheduleRequest, SetBackupScheduleRequest,
-    SetBackupScheduleResponse,
+    BackupScheduleUpdate, ChangedSetting, GetBackupScheduleRequest, GetBackupScheduleResponse,
+    ObjectStore, RemoveBackupScheduleRequest, SetBackupScheduleRequest, SetBackupScheduleResponse,
 };
-use strongroom_client::{Client, ErrorKind};
 use strongroom_operations::Reason;
 use strongroom_storage_targets::BucketUrl;
 
@@ -27,9 +26,9 @@ use crate::{
 
 #[derive(Subcommand)]
 pub(crate) enum ScheduleCommand {
-    /// Set or replace the schedule; the first backup starts at once
+    /// Set the schedule's destination, and change the other settings that you give
     Set(SetArgs),
-    /// Change only the settings that you give
+    /// Change the settings that you give
     Update(UpdateArgs),
     /// Show the schedule, and the results of the latest backups
     Show,
@@ -38,16 +37,6 @@ pub(crate) enum ScheduleCommand {
     /// Remove the schedule; existing backups are kept
     Remove,
 }
-
-/// The switches that suppress the defaults of `--every` and `--keep`. A user who toggles one of
-/// them does not mean to change how many backups are kept. Other invocations get the defaults,
-/// which scripts rely on.
-const SWITCHES_WITHOUT_DEFAULTS: [(&str, &str, Option<&str>); 4] = [
-    ("continuous", "true", None),
-    ("no_continuous", "true", None),
-    ("hold_new_material", "true", None),
-    ("no_hold_new_material", "true", None),
-];
 
 #[derive(Args)]
 #[command(after_help = "\
@@ -60,31 +49,19 @@ nothing else.
 Nodes write to a directory only if their configuration allows it (backup.directory), and to a store
 without TLS only with backup.allow_http.
 
-Without --continuous and --hold-new-material, losing all nodes loses the keys and versions
-created since the last backup. These two settings and --keep-log are unchanged if you omit them.
-If you turn either of the two on or off, --every and --keep are also unchanged unless you give
-them. To change individual settings, use `strongroom backup schedule update`.
+A new schedule also copies the log continuously, and holds new key material until it is copied. The
+audit log is archived in the same location, unless it has an archive. Settings that you omit stay
+as they are, but a new DEST inherits no endpoint, region or CA.
 
 Examples:
-  strongroom backup schedule set s3://backups/strongroom --continuous --hold-new-material
   strongroom backup schedule set s3://backups/strongroom --endpoint https://minio.example:9000
   strongroom backup schedule set /mnt/backup --every 6h --keep 40")]
 pub(crate) struct SetArgs {
     /// s3://BUCKET/PREFIX, or the absolute path of a directory that all nodes share
     #[arg(value_name = "DEST")]
     to: String,
-    /// Interval between backups, in whole hours, such as 6h or 1d
-    #[arg(long, value_name = "SPAN", default_value = "1d", value_parser = parse_hours)]
-    #[arg(default_value_ifs = SWITCHES_WITHOUT_DEFAULTS)]
-    every: Option<u32>,
-    /// Number of scheduled backups to keep; older ones are deleted. 0 keeps all
-    #[arg(long, value_name = "NUMBER", default_value = "30")]
-    #[arg(default_value_ifs = SWITCHES_WITHOUT_DEFAULTS)]
-    keep: Option<u32>,
     #[command(flatten)]
-    log: ContinuousBackupArgs,
-    #[command(flatten)]
-    store: StoreArgs,
+    settings: ScheduleSettings,
 }
 
 #[derive(Args)]
@@ -100,40 +77,39 @@ pub(crate) struct UpdateArgs {
     /// s3://BUCKET/PREFIX, or the absolute path of a directory that all nodes share
     #[arg(value_name = "DEST")]
     to: Option<String>,
-    /// Interval between backups, in whole hours, such as 6h or 1d
-    #[arg(long, value_name = "SPAN", value_parser = parse_hours)]
-    every: Option<u32>,
-    /// Number of scheduled backups to keep; older ones are deleted. 0 keeps all
-    #[arg(long, value_name = "NUMBER")]
-    keep: Option<u32>,
     #[command(flatten)]
-    log: ContinuousBackupArgs,
-    #[command(flatten)]
-    store: StoreArgs,
+    settings: ScheduleSettings,
 }
 
 #[derive(Args)]
-struct ContinuousBackupArgs {
-    /// Also back up the Raft log continuously, so that a restore loses only the last few seconds
+struct ScheduleSettings {
+    /// Interval between backups, in whole hours, such as 6h or 1d [default for a new schedule: 1d]
+    #[arg(long, value_name = "SPAN", value_parser = parse_hours)]
+    every: Option<u32>,
+    /// Number of scheduled backups to keep; 0 keeps all [default for a new schedule: 30]
+    #[arg(long, value_name = "NUMBER")]
+    keep: Option<u32>,
+    /// Copy the Raft log again after --no-continuous, and hold new key material
     #[arg(long)]
     continuous: bool,
-    /// Turn off continuous backup
+    /// Make only full backups, and hold nothing; keys since the last one are lost with the nodes
     #[arg(long, conflicts_with_all = ["continuous", "hold_new_material"])]
     no_continuous: bool,
-    /// Don't use new key material until it is backed up, and don't create any while DEST is down;
-    /// needs --continuous
+    /// Hold new key material again after --no-hold-new-material
     #[arg(long)]
     hold_new_material: bool,
-    /// Use new key material without waiting for its backup
+    /// Use new key material without waiting for its backup, even while DEST is down
     #[arg(long, conflicts_with = "hold_new_material")]
     no_hold_new_material: bool,
     /// How far back point-in-time restore reaches, such as 2d; `all` means back to the oldest
     /// backup
     #[arg(long, value_name = "SPAN", value_parser = parse_keep_log_hours)]
     keep_log: Option<u32>,
+    #[command(flatten)]
+    store: StoreArgs,
 }
 
-impl ContinuousBackupArgs {
+impl ScheduleSettings {
     /// Returns `true` for `--continuous`, `false` for `--no-continuous`, and `None` if the setting
     /// is to stay as it is.
     fn continuous(&self) -> Option<bool> {
@@ -164,12 +140,11 @@ pub(crate) fn parse_keep_log_hours(text: &str) -> Result<u32, String> {
     }
 }
 
-/// Sets the backup schedule.
+/// Sets or updates the backup schedule, and warns if its location does not work.
 pub(crate) async fn set_backup_schedule(
     client: &Client,
-    schedule: BackupSchedule,
+    request: SetBackupScheduleRequest,
 ) -> anyhow::Result<SetBackupScheduleResponse> {
-    let request = SetBackupScheduleRequest { schedule: Some(schedule), ..<_>::default() };
     let set = on_first_available_node(client, async |node| {
         node.set_backup_schedule(request.clone()).await
     })
@@ -194,8 +169,9 @@ pub(super) async fn fetch_backup_schedule(
         .await
 }
 
-/// Waits until continuous backup has a full backup to start from. Returns `false` if that backup
-/// can't be seen in the location, or the caller may not read the schedule.
+/// Waits until continuous backup has a full backup to start from, so that keys can be created.
+/// Returns `false` if the schedule is not continuous, that backup can't be seen in the location, or
+/// the caller may not read the schedule.
 pub(crate) async fn wait_until_restorable(client: &Client) -> anyhow::Result<bool> {
     if !crate::workflows::may_look_up(client, &GetBackupScheduleRequest::default()).await {
         return Ok(false);
@@ -205,8 +181,9 @@ pub(crate) async fn wait_until_restorable(client: &Client) -> anyhow::Result<boo
             Err(error) if error.reason() == Reason::AccessDenied.text() => return Ok(false),
             response => response.context("the schedule is set, but its state is not known")?,
         };
-        let is_continuous = response.schedule.is_some_and(|schedule| schedule.continuous());
-        ensure!(is_continuous, "somebody has changed the schedule meanwhile");
+        if !response.schedule.context("somebody has removed the schedule meanwhile")?.continuous() {
+            return Ok(false);
+        }
         let backups = response.backups.unwrap_or_default();
         let problem = if backups.failures > 0 { backups.problem } else { backups.log_problem };
         ensure!(
@@ -234,8 +211,12 @@ pub(super) async fn run(
 ) -> anyhow::Result<()> {
     let output = session.output;
     match command {
-        ScheduleCommand::Set(args) => replace_backup_schedule(args, session, environment).await,
-        ScheduleCommand::Update(args) => update_backup_schedule(args, session, environment).await,
+        ScheduleCommand::Set(SetArgs { to, settings }) => {
+            change_schedule(Some(to), settings, session, environment).await
+        }
+        ScheduleCommand::Update(UpdateArgs { to, settings }) => {
+            change_schedule(to.as_deref(), settings, session, environment).await
+        }
         ScheduleCommand::Run => {
             let request = SetBackupScheduleRequest { back_up_now: true, ..<_>::default() };
             with_spinner(output, "asking for a backup", session.call(request)).await?;
@@ -258,93 +239,44 @@ pub(super) async fn run(
     }
 }
 
-/// Runs `backup schedule set`, and warns of each setting that is reset to its default because its
-/// flag was omitted.
-async fn replace_backup_schedule(
-    args: &SetArgs,
+/// Runs `backup schedule set` or `update`, which change only the settings that the user gave.
+async fn change_schedule(
+    destination: Option<&str>,
+    settings: &ScheduleSettings,
     session: &CommandSession,
     environment: &Environment,
 ) -> anyhow::Result<()> {
-    let mut schedule = BackupSchedule {
-        every_hours: args.every.unwrap_or(24),
-        keep: args.keep.unwrap_or(30),
-        destination: args.to.clone(),
-        object_store: object_store_for_destination(&args.to, &args.store, environment)?,
-        continuous: args.log.continuous(),
-        hold_new_material: args.log.hold_new_material(),
-        keep_log_hours: args.log.keep_log,
+    let object_store = match destination {
+        Some(destination) => {
+            object_store_for_destination(destination, &settings.store, environment)?
+        }
+        None => settings
+            .store
+            .object_store_for("", environment)
+            .context("give the bucket as DEST, too")?,
     };
-    if args.every.is_none() || args.keep.is_none() {
-        let present = match fetch_backup_schedule(&session.client, <_>::default()).await {
-            Err(error) if error.kind() == ErrorKind::Denied => {
-                Err(error).context("can't read the present schedule: give --every and --keep")?
-            }
-            response => response?,
-        };
-        if let Some(present) = present.schedule {
-            schedule.every_hours = args.every.unwrap_or(present.every_hours);
-            schedule.keep = args.keep.unwrap_or(present.keep);
-        }
-    }
-    let done = with_spinner(
-        session.output,
-        "setting the schedule",
-        set_backup_schedule(&session.client, schedule),
-    )
-    .await?;
-
-    for ChangedSetting { name, before, after } in &done.changed {
-        let is_default = match name.as_str() {
-            "every" => args.every == Some(24),
-            "keep" => args.keep == Some(30),
-            "endpoint" | "region" | "store-ca" => {
-                !args.store.given_flags().contains(&name.as_str())
-            }
-            _ => false,
-        };
-        if is_default {
-            print_warning(&format!(
-                "--{name} was {before}, and is reset to {after}. `strongroom backup schedule update` changes only what it is given"
-            ));
-        }
-    }
-    report_schedule_state(session, &done, args.log.continuous).await
-}
-
-/// Runs `backup schedule update`, which changes only the settings that the user gave.
-async fn update_backup_schedule(
-    args: &UpdateArgs,
-    session: &CommandSession,
-    environment: &Environment,
-) -> anyhow::Result<()> {
-    let object_store = object_store_for_destination(
-        args.to.as_deref().unwrap_or_default(),
-        &args.store,
-        environment,
-    )?;
-    if object_store.is_none() {
-        args.store.object_store_for("", environment).context("give the bucket as DEST, too")?;
-    }
     let update = BackupScheduleUpdate {
-        every_hours: args.every,
-        keep: args.keep,
-        destination: args.to.clone(),
+        every_hours: settings.every,
+        keep: settings.keep,
+        destination: destination.map(str::to_owned),
         object_store,
-        continuous: args.log.continuous(),
-        hold_new_material: args.log.hold_new_material(),
-        keep_log_hours: args.log.keep_log,
+        continuous: settings.continuous(),
+        hold_new_material: settings.hold_new_material(),
+        keep_log_hours: settings.keep_log,
     };
     ensure!(
         update != <_>::default(),
         "give a setting to change: see `strongroom backup schedule update --help`"
     );
     let request = SetBackupScheduleRequest { update: Some(update), ..<_>::default() };
-    let response = send_schedule_request(session, request).await?;
-    warn_of_unusable_location(&response.problem);
+    let set = set_backup_schedule(&session.client, request);
+    let response = with_spinner(session.output, "setting the schedule", set).await?;
     for ChangedSetting { name, before, after } in &response.changed {
         session.output.print_text(printable(&format!("{name}: {before} → {after}")))?;
     }
-    report_schedule_state(session, &response, args.log.continuous).await
+    // Whoever ends the hold may do so because the location is down.
+    let waits = settings.continuous || (destination.is_some() && !settings.no_hold_new_material);
+    report_schedule_state(session, &response, waits).await
 }
 
 /// Runs `backup acknowledge-fork`, which clears the alert about a fork of the backups. The other
@@ -410,13 +342,12 @@ fn object_store_for_destination(
     args: &StoreArgs,
     environment: &Environment,
 ) -> anyhow::Result<Option<ObjectStore>> {
-    if !BucketUrl::has_s3_scheme(destination) {
-        return Ok(None);
-    }
-    if BucketUrl::parse(destination)?.split_backup_name().is_some() {
+    if BucketUrl::has_s3_scheme(destination)
+        && BucketUrl::parse(destination)?.split_backup_name().is_some()
+    {
         bail!("give a prefix, not the name of one backup: the cluster chooses the names");
     }
-    args.for_cluster(environment).map(Some)
+    args.object_store_for(destination, environment)
 }
 
 #[cfg(test)]

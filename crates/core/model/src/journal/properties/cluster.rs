@@ -62,10 +62,23 @@ impl PropertySet {
 
     /// Adds the audit log's retention limits and archive location as journalled properties.
     pub(super) fn add_audit_settings(&mut self, cluster: &ClusterInfo, settings: &AuditSettings) {
-        let AuditSettings { retention, archive, problem: _, forked_history: _, awaits_archive } =
-            settings;
-        if let Some((AuditRetentionLimits { max_age_ms, max_bytes, discard_unarchived }, history)) =
-            retention
+        let AuditSettings {
+            retention,
+            archive,
+            awaits_archive,
+            problem: _,
+            forked_history: _,
+            archive_is_default: _,
+            declines_default_archive: _,
+            prunes_only_for_space: _,
+            earlier_archives: _,
+        } = settings;
+        if retention.is_some_and(|(limits, _)| limits.keeps_all()) {
+            self.set(JournalProperty::AuditRetention, format_options(json!({ "keep-all": true })));
+        } else if let Some((
+            AuditRetentionLimits { max_age_ms, max_bytes, discard_unarchived },
+            history,
+        )) = retention
         {
             let value = json!({
                 "max-age": max_age_ms.map(format_seconds),

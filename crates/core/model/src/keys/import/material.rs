@@ -297,7 +297,7 @@ pub fn import_key_material(
     };
     let mut outcome = writer.allow(event, ImportedKey { arn, material: id });
     // Reimported material must be able to decrypt again even while the backup location is down.
-    outcome.decision.has_new_material = is_new;
+    (outcome.decision.has_new_material, outcome.decision.needs_backups) = (is_new, is_new);
     Ok(outcome)
 }
 

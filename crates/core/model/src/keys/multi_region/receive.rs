@@ -267,7 +267,7 @@ pub fn synchronize_multi_region_key(
         return Ok(reader.refuse(event, Refusal::AccessDenied { role, operation: OPERATION }));
     }
     let event = event.version(KeyVersion(received.metadata.current_version));
-    match reader.find::<Key>(RowId::key(received.key))? {
+    let mut outcome = match reader.find::<Key>(RowId::key(received.key))? {
         // A success would tell the primary region that this region can't lose the version, which is
         // not yet true.
         Some(key) if hold::has_held_version(ctx, &key)? => {
@@ -275,7 +275,10 @@ pub fn synchronize_multi_region_key(
         }
         Some(key) => update_replica(reader, proof, event, &key, received),
         None => create_replica(reader, proof, caller, event, received),
-    }
+    }?;
+    // The sending region has the same material.
+    outcome.decision.needs_backups = false;
+    Ok(outcome)
 }
 
 /// The key versions in a sync message that this region lacks: row id, material and origin.

@@ -6,6 +6,7 @@ use strongroom_crypto::SecretBytes;
 use strongroom_jobs::audit::feeds::{
     ExportFormat, FeedDestinationError, ReceiverUrl, certificate_expiry, open_destination,
 };
+use strongroom_jobs::backup::probe;
 use strongroom_model::{
     self as model, AuditFeedState, AuditRetentionState, FeedStart, FeedTarget, ObjectStoreAccess,
 };
@@ -126,7 +127,7 @@ pub(super) async fn create_audit_feed(
         (false, true) => FeedStart::Oldest(first_event_since(core, &retention, UnixMillis(0))?),
         (false, false) => FeedStart::Now(*core.replica.audit_size.borrow()),
     };
-    validate_and_commit_feed(core, caller, &target, key.as_ref(), start).await
+    validate_and_commit_feed(core, caller, &target, key.as_ref(), start, true).await
 }
 
 /// Changes the given settings of an audit feed and keeps the others. Can also rewind its delivery
@@ -149,6 +150,7 @@ pub(super) async fn update_audit_feed(
     let feeds = read_feeds(core, caller, Operation::UpdateAuditFeed).await?;
     let current = feeds.into_iter().find(|feed| feed.row.target.name == requested.name);
     let current = current.ok_or_else(|| errors::refused(&model::Refusal::FeedNotFound))?;
+    let names_destination = !requested.destination.is_empty();
     fill_unset_settings(requested, &current)?;
 
     let key = model::KeyReference::parse_optional("key_id", &requested.key_id);
@@ -159,7 +161,7 @@ pub(super) async fn update_audit_feed(
     let start = FeedStart::Updated { based_on: current.row.set_at, rewind_to };
     let key = key.map_err(|refusal| errors::refused(&refusal))?;
     let oldest = first_event_since(core, &retention, UnixMillis(0))?;
-    validate_and_commit_feed(core, caller, &target, key.as_ref(), start).await?;
+    validate_and_commit_feed(core, caller, &target, key.as_ref(), start, names_destination).await?;
     let pruned_before = rewind_to.filter(|first| *first <= oldest).unwrap_or(0);
     Ok(v1::UpdateAuditFeedResponse { pruned_before })
 }
@@ -243,9 +245,9 @@ fn first_event_since(
     time: UnixMillis,
 ) -> Result<u64, Status> {
     let first = core.replica.state.read(|tables| {
-        let since = retention.archive().map_or(u64::MAX, |(archive, _)| archive.first_sequence);
-        let archived = window::find_segment(tables, since, ScanOrder::Ascending)?
-            .map_or(u64::MAX, |it| it.events.start);
+        let archived =
+            window::find_segment(tables, retention.first_archived(), ScanOrder::Ascending)?
+                .map_or(u64::MAX, |it| it.events.start);
         let oldest = window::first_unpruned(tables)?.min(archived);
         Ok::<_, TablesError>(locate_time(tables, time)?.start.max(oldest))
     });
@@ -259,19 +261,35 @@ async fn validate_and_commit_feed(
     target: &FeedTarget,
     key: Option<&model::KeyReference>,
     start: FeedStart,
+    names_destination: bool,
 ) -> Result<(), Status> {
-    open_destination(&core.config.feeds, target).map_err(|error| match error {
-        FeedDestinationError::Invalid(problem) => errors::invalid_argument("destination", &problem),
-        FeedDestinationError::NotAllowed(..) => {
-            errors::precondition(Reason::FeedPlaceRefused, format!("the destination {error}"))
+    open_destination(&core.config.feeds, core.config.cluster.id, target).map_err(|error| {
+        match error {
+            FeedDestinationError::Invalid(problem) => {
+                errors::invalid_argument("destination", &problem)
+            }
+            FeedDestinationError::NotAllowed(..) => {
+                errors::precondition(Reason::FeedPlaceRefused, format!("the destination {error}"))
+            }
         }
     })?;
     let forbidding = strongroom_node::cluster::settings::forbidding_members(core, |config| {
-        matches!(open_destination(config, target), Err(FeedDestinationError::NotAllowed(..)))
+        let opened = open_destination(config, core.config.cluster.id, target);
+        matches!(opened, Err(FeedDestinationError::NotAllowed(..)))
     });
     if let Some(nodes) = forbidding {
         let message = format!("the section [feeds] of {nodes} does not allow the destination");
         return Err(errors::precondition(Reason::FeedPlaceRefused, message));
+    }
+    if names_destination && target.destination.starts_with('/') {
+        // Do a dry run first, so that no node writes to the directory before the change has its
+        // approval.
+        let is_allowed = read(core, caller, Operation::CreateAuditFeed, None, |ctx, by| {
+            Ok(Ok(model::set_audit_feed(ctx, by, target, key, start)?.result.is_ok()))
+        });
+        if is_allowed.await? {
+            probe::create_feed_store(core, &target.destination, caller.deadline().0).await;
+        }
     }
     commit(core, caller, RequestEffect::Change, |ctx, by, _| {
         model::set_audit_feed(ctx, by, target, key, start)

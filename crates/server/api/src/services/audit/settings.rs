@@ -2,9 +2,10 @@
 
 use strongroom_audit::Operation;
 use strongroom_base::AuditSequence;
-use strongroom_jobs::backup::probe::{self, ProbeTarget};
+use strongroom_jobs::backup::probe::{self, LocationPurpose, ProbeTarget};
 use strongroom_model::{self as model, AuditArchive, AuditRetentionLimits, AuditRetentionState};
 use strongroom_node::{
+    cluster::setup,
     commit::{
         attempt::{RequestEffect, commit, read, require_permission},
         caller::UnverifiedCaller,
@@ -12,7 +13,7 @@ use strongroom_node::{
     },
     core::NodeCore,
     monitoring::audit_sample::RetainedAuditRange,
-    replica::allowed_location::{LocationError, open_location},
+    replica::allowed_location::{LocationError, open_archive_location},
 };
 use strongroom_operations::Reason;
 use strongroom_state::{TablesError, window};
@@ -73,6 +74,12 @@ pub(super) async fn get_audit_settings(
         next_sequence: window.end,
         retained_bytes: window.bytes(),
         archive_folder: retention_state.history.to_string(),
+        retention_is_default: retention_state.has_default_retention(),
+        default_max_bytes: setup::disk_room(core)
+            .and_then(|room| retention_state.default_max_bytes(room))
+            .unwrap_or(0),
+        prunes_only_for_space: retention_state.prunes_only_for_space(),
+        archive_is_default: retention_state.has_default_archive(),
     })
 }
 
@@ -81,7 +88,7 @@ pub(super) async fn get_audit_settings(
 pub(super) async fn set_audit_retention(
     core: &NodeCore,
     caller: &UnverifiedCaller,
-    requested: Option<v1::AuditRetention>,
+    v1::SetAuditRetentionRequest { retention: requested, use_default }: v1::SetAuditRetentionRequest,
 ) -> Result<(), Status> {
     let v1::AuditRetention { max_age_seconds, max_bytes, discard_unarchived } =
         requested.unwrap_or_default();
@@ -92,12 +99,16 @@ pub(super) async fn set_audit_retention(
         (max_age_ms.is_some_and(|ms| ms < 60_000), "max_age_seconds", "must be at least 60"),
         (max_bytes.is_some_and(|bytes| bytes < 1 << 20), "max_bytes", "must be at least 1048576"),
         (discard_unarchived && !has_limit, "discard_unarchived", "needs a limit"),
+        (use_default && requested.is_some(), "use_default", "can't be given with a retention"),
     ];
     if let Some((_, field, problem)) = problems.into_iter().find(|it| it.0) {
         return Err(errors::invalid_argument(field, problem));
     }
-    let requested =
-        has_limit.then_some(AuditRetentionLimits { max_age_ms, max_bytes, discard_unarchived });
+    let requested = (!use_default).then_some(AuditRetentionLimits {
+        max_age_ms,
+        max_bytes,
+        discard_unarchived,
+    });
     commit(core, caller, RequestEffect::Change, |ctx, by, _| {
         model::set_audit_retention(ctx, by, requested)
     })
@@ -125,8 +136,8 @@ pub(super) async fn set_audit_archive(
         // Authorise first, so that other callers can't learn from the errors what the configuration
         // allows.
         require_permission(core, caller, Operation::SetAuditArchive).await?;
-        open_location(&core.config.audit, destination, store.as_ref()).map_err(
-            |error| match error {
+        open_archive_location(&core.config, destination, store.as_ref()).map_err(|error| {
+            match error {
                 LocationError::Form | LocationError::Keys => {
                     errors::invalid_argument("destination", &error.to_string())
                 }
@@ -136,8 +147,8 @@ pub(super) async fn set_audit_archive(
                 LocationError::Directory | LocationError::Http => {
                     errors::precondition(Reason::ArchivePlaceRefused, error.to_archive_message())
                 }
-            },
-        )?;
+            }
+        })?;
     }
     if requested.is_none() {
         let feeds = super::feeds::read_feeds(core, caller, Operation::SetAuditArchive).await?;
@@ -172,7 +183,8 @@ async fn probe_archive(
 ) -> Result<Option<String>, Status> {
     /// Describes an audit archive's location and credentials, so that the leader can test them.
     fn archive_probe_target(archive: &AuditArchive) -> ProbeTarget<'_> {
-        ProbeTarget { url: &archive.destination, store: archive.store.as_ref(), is_archive: true }
+        let (url, store) = (&archive.destination, archive.store.as_ref());
+        ProbeTarget { url, store, purpose: LocationPurpose::Archive, creates_store: false }
     }
     let Some(new) = requested.map(archive_probe_target) else { return Ok(None) };
     let dry_run = read(core, caller, Operation::SetAuditArchive, None, |ctx, by| {
@@ -186,5 +198,6 @@ async fn probe_archive(
         .archive()
         .filter(|(_, is_paused)| !is_paused)
         .map(|(archive, _)| archive_probe_target(archive));
+    let new = ProbeTarget { creates_store: true, ..new };
     probe::probe_before_change(core, new, current, caller.deadline().0).await
 }

@@ -3,7 +3,7 @@
 use strongroom_audit::Operation;
 use strongroom_base::SealEpoch;
 use strongroom_crypto::SecretBytes;
-use strongroom_jobs::backup::probe::{self, ProbeTarget};
+use strongroom_jobs::backup::probe::{self, LocationPurpose, ProbeTarget};
 use strongroom_model::{
     self as model, AuthenticatedCaller, BackupSchedule, BackupScheduleChange,
     ContinuousBackupUpdate, DecisionContext, DecisionOutcome, ObjectStoreAccess, ReadError,
@@ -16,7 +16,7 @@ use strongroom_node::{
         errors,
     },
     core::NodeCore,
-    replica::allowed_location::{LocationError, open_location},
+    replica::allowed_location::{LocationError, open_backup_location},
 };
 use strongroom_operations::Reason;
 use strongroom_wire::v1;
@@ -120,7 +120,11 @@ impl BackupScheduleRequest {
             Ok(Ok(self.decide(ctx, by)?.result.ok()))
         });
         let problem = match dry_run.await? {
-            Some(change) => probe_new_backup_location(core, caller, &change).await?,
+            Some(change) => {
+                let is_named =
+                    !matches!(self, Self::Update(update) if update.destination.is_none());
+                probe_new_backup_location(core, caller, &change, is_named).await?
+            }
             None => Some("it was approved during this call, and was not tried".to_owned()),
         };
         let change =
@@ -150,24 +154,30 @@ impl BackupScheduleRequest {
 }
 
 /// Has the leader test the backup location of a changed schedule, and returns the problem if it
-/// does not work.
+/// does not work. A directory becomes a store only if the request has named it.
 async fn probe_new_backup_location(
     core: &NodeCore,
     caller: &UnverifiedCaller,
     change: &BackupScheduleChange,
+    is_named: bool,
 ) -> Result<Option<String>, Status> {
     /// Describes a backup schedule's location and credentials, so that the leader can test them.
     fn backup_probe_target(schedule: &BackupSchedule) -> ProbeTarget<'_> {
         ProbeTarget {
             url: &schedule.destination,
             store: schedule.store.as_ref(),
-            is_archive: false,
+            purpose: LocationPurpose::Backups,
+            creates_store: false,
         }
     }
-    let new = backup_probe_target(&change.after);
+    let creates_store = is_named && change.after.store.is_none();
+    let new = ProbeTarget { creates_store, ..backup_probe_target(&change.after) };
     let in_force = change.before.as_deref().filter(|before| before.history == change.after.history);
     let present = in_force.map(backup_probe_target);
-    if change.disables_copy_or_hold() && present.is_some_and(|present| present.is_same(&new)) {
+    if change.disables_copy_or_hold()
+        && !creates_store
+        && present.is_some_and(|present| present.is_same(&new))
+    {
         return Ok(None);
     }
     probe::probe_before_change(core, new, present, caller.deadline().0).await
@@ -194,7 +204,7 @@ fn require_allowed_location(
     destination: &str,
     store: Option<&ObjectStoreAccess>,
 ) -> Result<(), Status> {
-    let location = open_location(&core.config.backup.allowed_locations(), destination, store);
+    let location = open_backup_location(&core.config, destination, store);
     location.map(drop).map_err(|error| match error {
         LocationError::Form | LocationError::Keys => {
             errors::invalid_argument("destination", &error.to_string())
@@ -266,6 +276,7 @@ pub(super) fn schedule_response(
             oldest_ms: strongroom_jobs::backup::oldest_restore_point_ms(runs).unwrap_or(0),
             vanished_restore_points: progress.findings.vanished_restore_points,
             other_writer: progress.findings.other_writer.clone(),
+            hold_awaits_segment: progress.hold_awaits_segment,
         }),
         ..Default::default()
     }

@@ -1,12 +1,12 @@
 //! Opens a feed's destination, if this node's configuration allows sending events there.
 
 use strongroom_audit_export::{DestinationError, ExportDestination, ReceiverUrl};
-use strongroom_base::UnixMillis;
+use strongroom_base::{ClusterId, UnixMillis};
 use strongroom_files::pem;
 use strongroom_model::FeedTarget;
 use strongroom_node::{
-    config::{FeedsConfig, PlaceConfig},
-    replica::allowed_location::{LocationError, open_location},
+    config::FeedsConfig,
+    replica::allowed_location::{LocationError, open_feed_location},
 };
 pub(crate) use strongroom_storage_targets::BucketUrl;
 
@@ -39,6 +39,7 @@ impl From<DestinationError> for FeedDestinationError {
 /// Does not contact the destination.
 pub fn open_destination(
     config: &FeedsConfig,
+    cluster: ClusterId,
     FeedTarget { destination, access, client_identity, .. }: &FeedTarget,
 ) -> Result<ExportDestination, FeedDestinationError> {
     let require_host = |host: &str| {
@@ -64,10 +65,8 @@ pub fn open_destination(
         )?);
     }
     let store = BucketUrl::has_s3_scheme(destination).then_some(access);
-    let location_config =
-        PlaceConfig { directory: config.directory.clone(), allow_http: config.allow_http };
     let location =
-        open_location(&location_config, destination, store).map_err(|error| match error {
+        open_feed_location(config, cluster, destination, store).map_err(|error| match error {
             LocationError::Directory => {
                 FeedDestinationError::NotAllowed("is a directory", "directory")
             }

@@ -75,7 +75,8 @@ async fn deliver_final_events(
 ) -> anyhow::Result<()> {
     let last = find_last_feed_change(core, feed.row.target.name.clone(), since).await?;
     core.replica.audit_size.subscribe().wait_for(|size| *size > last).await?;
-    let destination = open_destination(&core.config.feeds, &feed.row.target)?;
+    let destination =
+        open_destination(&core.config.feeds, core.config.cluster.id, &feed.row.target)?;
     let mut progress = feed.row.progress.clone();
     while progress.next_sequence <= last {
         deliver_batch(core, feed, &destination, &mut None, &mut progress, last + 1).await?;

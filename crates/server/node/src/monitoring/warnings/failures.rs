@@ -133,6 +133,12 @@ pub(super) const FAILURES: &[(Kind, u64, &str, &str)] = &[
         COMMIT_FAILURE_ADVICE,
     ),
     (
+        Kind::RotationPostponed,
+        QUICK_RETRY_SECONDS,
+        "automatic rotations of keys are postponed, because no backup would get the new versions",
+        "see `strongroom backup schedule show`",
+    ),
+    (
         Kind::ScheduledTasks,
         QUICK_RETRY_SECONDS,
         "a scheduled deletion or rotation of a key fails",

@@ -166,8 +166,10 @@ impl<'a> DevAdministrator<'a> {
     /// keys.
     pub(super) async fn provision(&self) -> anyhow::Result<String> {
         let retention = Some(AuditRetention { max_bytes: AUDIT_BYTES_MAX, ..<_>::default() });
-        if let Err(error) =
-            self.client.set_audit_retention(SetAuditRetentionRequest { retention }).await
+        if let Err(error) = self
+            .client
+            .set_audit_retention(SetAuditRetentionRequest { retention, use_default: false })
+            .await
         {
             anstream::eprintln!("warning: the size of the audit log was not limited: {error}");
         }

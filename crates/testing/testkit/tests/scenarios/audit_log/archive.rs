@@ -65,7 +65,7 @@ mod extended {
             created.await.unwrap();
         };
         site.archives();
-        site.shell().expect_output(&format!("backup schedule set {folder} --every 24h"), 0, "");
+        site.shell().expect_output(&format!("backup schedule set {folder} --no-continuous"), 0, "");
         has(1).await;
         site.shell().expect_output("cluster rotate-barrier", 0, "");
         has(2).await;

@@ -21,7 +21,7 @@ mod extended {
     async fn versions_count_until_a_backup_has_them() {
         let site = Site::new(Cluster::builder("exposure").nodes(1)).await;
         is_missing(&site, 1).await;
-        site.says("backup schedule set PLACE", 0, "");
+        site.says("backup schedule set PLACE --no-continuous", 0, "");
         is_missing(&site, 0).await;
         site.create_key().await;
         site.rotate(&site.tenant.key_id).await.unwrap();

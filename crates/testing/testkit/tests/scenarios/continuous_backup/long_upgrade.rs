@@ -92,7 +92,7 @@ async fn a_rollback_is_found_whether_its_backup_is_within_the_other_log_or_beyon
 async fn the_last_backup_of_an_old_schedule_is_watched_after_the_upgrade() {
     let Some(site) = old_site("old-schedule").await else { return };
     site.schedule_backups("PLACE").await;
-    site.says("backup schedule set PLACE --keep 40", 0, "");
+    site.says("backup schedule update --keep 40", 0, "");
     fs::remove_file(&site.files(".srb")[0]).unwrap();
     site.cluster.upgrade_all_at_once().await.unwrap();
     until("an extra backup", async || site.files("extra").len() == 1).await;

@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn update_changes_only_what_it_is_given_and_set_warns_of_what_it_resets() {
+async fn set_and_update_change_only_what_they_are_given() {
     let store = FakeObjectStore::start().await.unwrap();
     let site = Site::new(Cluster::builder("updated").nodes(1)).await;
     site.says("backup schedule update --keep 3", 1, "set one first");
@@ -12,24 +12,14 @@ async fn update_changes_only_what_it_is_given_and_set_warns_of_what_it_resets() 
     site.says("backup schedule update --region near", 1, "DEST");
     let without_keys = CliRunner::new(&site.cluster, &site.tenant.administrator);
     without_keys.expect_output("backup schedule update --keep-log 2d", 0, "keep-log: all → 48h");
-    site.store_shell().with_env([("AWS_CA_BUNDLE", "")]).expect_output(
-        "backup schedule update s3://bucket/other",
-        0,
-        "destination:",
-    );
+    let destination = site.schedule()["destination"].take();
+    let said = site.says(&format!("backup schedule set {}", destination.as_str().unwrap()), 0, "");
+    assert!(!said.contains('→'), "{said}");
     let shown = site.schedule();
     let kept =
         ["every_hours", "keep", "region", "endpoint", "hold_new_material"].map(|it| &shown[it]);
     assert_eq!(json!(kept), json!([6, 365, "far", store.endpoint(), true]));
 
-    let said = site.says(
-        &format!("backup schedule set {} --keep-log 3d", store.location_arguments()),
-        0,
-        "",
-    );
-    for reset in ["--keep was 365", "--every was 6h", "--region was far"] {
-        assert!(said.contains(reset), "{said}");
-    }
     site.cluster.finish().await.unwrap();
 }
 
@@ -47,14 +37,14 @@ mod extended {
             .store_shell()
             .with_env([("AWS_ACCESS_KEY_ID", "typo"), ("STRONGROOM_ADDRESS", &follower)]);
         let on_leader = format!("on node {}", site.cluster.leader().await.unwrap().id);
-        for (set, reason) in [
-            ("backup schedule set", "BACKUP_PLACE_REFUSED"),
-            ("audit archive set", "ARCHIVE_PLACE_REFUSED"),
+        for (set, code, reason) in [
+            ("audit archive set", 0, "ARCHIVE_PLACE_REFUSED"),
+            ("backup schedule set", 1, "BACKUP_PLACE_REFUSED"),
         ] {
             let line = format!("{set} {place}");
             assert!(
                 mistyped
-                    .expect_output(&line, 0, "does not know the access key")
+                    .expect_output(&line, code, "does not know the access key")
                     .contains(&on_leader)
             );
             assert!(!site.says(&line, 0, "").contains("warning"));

@@ -30,6 +30,7 @@ fn schedule(store: &FakeObjectStore, prefix: &str, keep: u32) -> BackupSchedule 
         keep,
         destination: format!("s3://bucket/{prefix}"),
         object_store: Some(object_store),
+        continuous: Some(false),
         ..BackupSchedule::default()
     }
 }

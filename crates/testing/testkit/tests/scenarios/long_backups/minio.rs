@@ -72,7 +72,7 @@ async fn backups_go_into_a_bucket_with_object_lock_and_a_self_signed_certificate
     shell.expect_output(&format!("backup list {untrusted}"), 1, "--store-ca");
     let place = format!("{untrusted} --store-ca public.crt");
     shell.expect_output(&format!("backup create {place}"), 0, "");
-    shell.expect_output(&format!("backup schedule set {place}"), 0, "");
+    shell.expect_output(&format!("backup schedule set {place} --no-continuous"), 0, "");
     let scheduled = wait::until("both backups are listed", PATIENCE, || async {
         let listed = shell.expect_output(&format!("backup list {place}"), 0, "März.srb");
         anyhow::ensure!(listed.matches("3 of 5 shares").count() == 2, "{listed}");

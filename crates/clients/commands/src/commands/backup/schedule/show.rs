@@ -199,10 +199,10 @@ fn continuous_backup_rows(
         0 => output.cell("waits for a full backup", CellTone::Warning),
         index => output.cell(format!("yes, up to log index {index}"), CellTone::Good),
     };
-    let held = if schedule.hold_new_material() && !is_paused {
-        "held until it is stored"
-    } else {
-        "used at once"
+    let held = match schedule.hold_new_material() && !is_paused {
+        true if backups.hold_awaits_segment => "used at once, until the log has been copied",
+        true => "held until it is stored",
+        false => "used at once",
     };
     let kept = match schedule.keep_log_hours() {
         0 => "as long as the backups".to_owned(),

@@ -60,7 +60,14 @@ async fn a_gap_is_closed_by_an_extra_backup_that_pushes_no_scheduled_one_out() {
 async fn followers_keep_uncopied_entries_through_snapshots_and_the_next_leader_copies_them() {
     let store = FakeObjectStore::start().await.unwrap();
     let site = Site::new(Cluster::builder("uncopied").snapshot_every(20, 5)).await;
-    site.says(&format!("backup schedule set {} --continuous", store.location_arguments()), 0, "");
+    site.says(
+        &format!(
+            "backup schedule set {} --continuous --no-hold-new-material",
+            store.location_arguments()
+        ),
+        0,
+        "",
+    );
     store.set_fault(Some(ObjectStoreFault::Refuses));
     for _ in 0..100 {
         site.create_key().await;
@@ -79,7 +86,7 @@ async fn followers_keep_uncopied_entries_through_snapshots_and_the_next_leader_c
 #[tokio::test(flavor = "multi_thread")]
 async fn options_that_are_left_out_stay_and_turning_one_off_needs_the_second_person() {
     let site = Site::new(Cluster::builder("options").nodes(1)).await;
-    site.says("backup schedule set PLACE --hold-new-material", 1, "continuous");
+    site.says("backup schedule set PLACE --no-continuous --keep-log 2d", 1, "continuous");
     site.protect("PLACE");
     site.says("backup schedule set PLACE --keep 40", 0, "");
     assert_eq!(site.try_json("backup schedule show").unwrap()["hold_new_material"], true);
@@ -95,9 +102,7 @@ async fn options_that_are_left_out_stay_and_turning_one_off_needs_the_second_per
     let approval = json!({ "change_id": waiting.info("change_id") });
     second.call("Policies/ApproveChange", approval).await.unwrap();
     site.administrator().call("Policies/SetApprovalRule", rule).await.unwrap();
-    for less in
-        ["--no-hold-new-material", "--no-continuous --no-hold-new-material", "--keep-log 1h"]
-    {
+    for less in ["--no-hold-new-material", "--no-continuous", "--keep-log 1h"] {
         site.says(&format!("backup schedule set PLACE --keep 50 {less}"), 1, "APPROVAL_REQUIRED");
     }
     site.says("backup schedule set PLACE --keep 50", 0, "");
@@ -136,20 +141,5 @@ async fn a_backup_with_a_changed_byte_is_replaced() {
         Ok(())
     });
     replaced.await.unwrap();
-    site.cluster.finish().await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn switching_an_option_keeps_the_history_of_backups() {
-    let site = Site::new(Cluster::builder("switching").nodes(1)).await;
-    let after = |flags: &str| {
-        site.says(format!("backup schedule set PLACE {flags}").trim(), 0, "");
-        let schedule = site.try_json("backup schedule show").unwrap();
-        ["every_hours", "keep"].map(|field| schedule[field].as_u64().unwrap())
-    };
-    assert_eq!(after("--every 6h --keep 365"), [6, 365]);
-    assert_eq!(after("--continuous --hold-new-material"), [6, 365]);
-    assert_eq!(after("--no-hold-new-material --keep 30"), [6, 30]);
-    assert_eq!(after(""), [24, 30]);
     site.cluster.finish().await.unwrap();
 }

@@ -13,7 +13,7 @@ fn rules(values: &str) -> String {
     helm.args(["template", "strongroom", "../helm/strongroom", "--namespace=kms"]);
     helm.args([
         "--show-only=templates/monitoring.yaml",
-        "--set=monitoring.rules=true",
+        "--set=monitoring.rules=true,apply.cluster.accepted_risks.backups=test",
         "--set",
         values,
     ]);
