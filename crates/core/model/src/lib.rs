@@ -252,6 +252,7 @@ pub use rows::{
 pub use strongroom_base::{Region, RegionError};
 pub use strongroom_crypto::{KeySpec, KeyUsage, WrappingAlgorithm};
 pub use strongroom_operations::Role;
+pub use strongroom_store_proto::store::BackupBeforeFork;
 pub use transaction::{
     EncodedTransaction, TransactionEncryptor, TransactionTooLarge, encode_leaf_only,
     encode_transaction,

@@ -65,6 +65,8 @@ pub struct DetectedFork {
     /// The part of the audit log beside which the other side can have events: from the last backup that
     /// both share, to the present end.
     pub events: Range<u64>,
+    /// The automatic backups of the current timeline, whichever side wrote them, oldest first.
+    pub backups: Vec<store::BackupBeforeFork>,
 }
 
 impl BackupTimelines {

@@ -192,7 +192,10 @@ impl BackupProgress {
                     self.start_over(ExtraBackupReason::Gap, now);
                 }
             }
-            LogCopyStep::RestorePoints { vanished, .. } if is_same_base => {
+            LogCopyStep::RestorePoints { vanished, .. }
+            | LogCopyStep::GoneBeforeFork { vanished, .. }
+                if is_same_base =>
+            {
                 self.findings.vanished_restore_points += vanished.len() as u64;
             }
             LogCopyStep::OtherWriter { timeline, audit_size } if self.findings == seen.findings => {
@@ -244,6 +247,13 @@ pub enum LogCopyStep {
         /// The names of the recorded ones that are gone, although retention has not deleted them.
         vanished: Vec<String>,
     },
+    /// Backups from before a fork are no longer in the location.
+    GoneBeforeFork {
+        /// The names of all that are gone.
+        gone: Vec<String>,
+        /// The names of those whose timeline still has later files, which may depend on them.
+        vanished: Vec<String>,
+    },
     /// Another timeline has advanced after this cluster's own began.
     OtherWriter {
         /// The id of that timeline.
@@ -267,6 +277,7 @@ impl LogCopyStep {
             | Self::LogTooLong
             | Self::Listed(_)
             | Self::RestorePoints { .. }
+            | Self::GoneBeforeFork { .. }
             | Self::OtherWriter { .. } => None,
         }
     }
@@ -309,23 +320,34 @@ pub fn record_log_step(
     let failure = |event: EventDraft, name, text: &str| {
         event.parameter(name, &truncate_failure_message(text)).refused_for(Reason::BackupFailed)
     };
-    Ok(Some(match (step, step.problem()) {
-        (LogCopyStep::OtherWriter { timeline, .. }, _) => {
-            writer.finish(event.parameter("other_writer", timeline))
-        }
-        (LogCopyStep::RestorePoints { present, vanished }, _) => {
-            writer.put(RowId::singleton(), runs.with_restore_points(present.clone()));
+    let with_vanished =
+        |mut writer: DecisionWriter, event, runs: BackupRuns, vanished: &[String]| {
+            writer.put(RowId::singleton(), runs);
             if vanished.is_empty() {
                 writer.finish(event).without_audit_record()
             } else {
                 writer.finish(failure(event, "vanished", &vanished.join(" ")))
             }
+        };
+    Ok(Some(match (step, step.problem()) {
+        (LogCopyStep::OtherWriter { timeline, .. }, _) => {
+            writer.finish(event.parameter("other_writer", timeline))
+        }
+        (LogCopyStep::RestorePoints { present, vanished }, _) => {
+            with_vanished(writer, event, runs.with_restore_points(present.clone()), vanished)
+        }
+        (LogCopyStep::GoneBeforeFork { gone, vanished }, _) => {
+            let mut runs = runs;
+            runs.before_forks.retain(|backup| !gone.contains(&backup.name));
+            with_vanished(writer, event, runs, vanished)
         }
         (_, Some(problem)) => {
             let mut runs = BackupRuns { log_problem: truncate_failure_message(problem), ..runs };
             if let LogCopyStep::Fork(found) = step {
                 runs.fork.clone_from(&runs.log_problem);
-                runs.restore_points.retain(|_| found.next_timeline_id.is_none());
+                if found.next_timeline_id.is_some() {
+                    runs.leave_timeline(&found.backups);
+                }
             }
             writer.put(RowId::singleton(), runs);
             writer.finish(failure(event, "log", problem))

@@ -150,6 +150,8 @@ pub struct BackupRuns {
     pub has_replaced_secrets: bool,
     /// The names of the automatic backups that should be in the backup location, oldest first.
     pub restore_points: Vec<String>,
+    /// The automatic backups of the timelines that the cluster has left at a fork, oldest first.
+    pub before_forks: Vec<store::BackupBeforeFork>,
 }
 
 /// The latest automatic backup that was written and then read back from its location.
@@ -178,6 +180,14 @@ impl BackupRuns {
         Self { restore_points: names, ..self }
     }
 
+    /// Notes that the cluster leaves the timeline that has these backups. They are still watched.
+    pub(crate) fn leave_timeline(&mut self, backups: &[store::BackupBeforeFork]) {
+        self.restore_points.clear();
+        self.before_forks.extend_from_slice(backups);
+        let surplus = self.before_forks.len().saturating_sub(Self::RESTORE_POINTS_MAX / 2);
+        self.before_forks.drain(..surplus);
+    }
+
     /// Returns the status of automatic backups with the failure count, time and reason cleared.
     pub(crate) fn without_failures(self) -> Self {
         Self { failures: 0, last_failure_at: UnixMillis::default(), problem: String::new(), ..self }
@@ -202,6 +212,7 @@ impl BackupRuns {
             unerased: self.unerased.clone(),
             has_replaced_secrets: self.has_replaced_secrets,
             restore_points: self.restore_points.clone(),
+            before_forks: self.before_forks.clone(),
         })
     }
 
@@ -220,6 +231,7 @@ impl BackupRuns {
             unerased: row.unerased,
             has_replaced_secrets: row.has_replaced_secrets,
             restore_points: row.restore_points,
+            before_forks: row.before_forks,
             last: Some(LastBackup { started_at, name, bytes, seal_epoch })
                 .filter(|last| last.started_at.0 > 0),
             failures: row.failures,

@@ -14,7 +14,7 @@ use anyhow::anyhow;
 use futures::{StreamExt as _, stream};
 use strongroom_backup_format::{BackupFileHeader, TimelineFork, segment::SignedLogSegment};
 use strongroom_base::{LogIndex, PlantedBug, planted};
-use strongroom_model::{BackupProgress, DetectedFork, LogCopyStep};
+use strongroom_model::{BackupBeforeFork, BackupProgress, DetectedFork, LogCopyStep};
 use strongroom_node::{core::NodeCore, entropy::random_u64, membership::restore::ancestry};
 use strongroom_storage_targets::{
     ListedFile, SegmentError, SegmentFile, SegmentList, StorageLocationError, name,
@@ -170,7 +170,18 @@ impl BackupLocationSurvey {
         let common =
             forks.filter(|it| !is_own(it)).map(|it| it.shared_through).fold(shared, u64::min);
         let common_backups = self.own_backups.values().filter(|header| header.index <= common);
+        let own_backups = self.own_backups.iter().map(|(name, header)| (header.index, name));
+        let foreign = self.foreign_files.iter().map(|(index, name)| (*index, name));
+        let backups = BTreeSet::from_iter(own_backups.chain(foreign))
+            .into_iter()
+            .filter(|(_, name)| retention::is_automatic_backup_name(name))
+            .map(|(index, name)| BackupBeforeFork {
+                name: name.clone(),
+                branch: own.clone(),
+                index,
+            });
         Some(LogCopyStep::Fork(DetectedFork {
+            backups: backups.collect(),
             events: common_backups.map(|it| it.audit_size).max().unwrap_or(0)..self.audit_size,
             problem,
             new_timelines: self.unreported_timelines.keys().cloned().collect(),

@@ -19,7 +19,7 @@ use super::{
     copier::record_log_copy_step,
     forks::{self, BackupLocationSurvey, SurveyScope},
     other_writers::find_other_writer,
-    restore_points::compare_restore_points,
+    restore_points::{compare_restore_points, find_gone_before_forks},
     store::{OwnTimeline, SharedBackupLocation},
 };
 
@@ -110,7 +110,8 @@ impl BackupLocationInspector {
         });
         // Before the first backup there is nothing to inspect, and the schedule reports its own failures.
         let runs = scheduled.filter(|it| !it.is_paused).map(|it| (it.schedule.keep, it.runs));
-        let Some((keep, BackupRuns { last: Some(last), restore_points, .. })) = runs else {
+        let Some((keep, BackupRuns { last: Some(last), restore_points, before_forks, .. })) = runs
+        else {
             return;
         };
         if self.last_written.0 != progress.last_index_in_location() {
@@ -148,6 +149,12 @@ impl BackupLocationInspector {
                 compare_restore_points(&survey, &restore_points, keep, being_written.as_deref());
             if points.is_some() {
                 return Ok(points);
+            }
+            let gone = find_gone_before_forks(&timeline, &survey, &before_forks);
+            if let Some(gone) =
+                timeout(INSPECTION_TIMEOUT, gone).await.context("it does not respond")??
+            {
+                return Ok(Some(gone));
             }
             match self.inspect(&timeline, &survey, &progress, &last, reread_share).await? {
                 None => {

@@ -1,12 +1,15 @@
 //! Notices that automatic backups have disappeared, although retention has not deleted them (ADR
 //! 0108).
 
-use strongroom_model::{BackupRuns, LogCopyStep};
-use strongroom_storage_targets::name::backup_name_time_ms;
+use std::collections::{BTreeMap, BTreeSet};
+
+use strongroom_model::{BackupBeforeFork, BackupRuns, LogCopyStep};
+use strongroom_storage_targets::{StorageLocationError, name::backup_name_time_ms};
 
 use super::{
     forks::BackupLocationSurvey,
     retention::{is_automatic_backup_name, is_scheduled_backup_name},
+    store::OwnTimeline,
 };
 
 /// Compares the `recorded` restore points with a survey, and returns the step that records a
@@ -40,6 +43,32 @@ pub(super) fn compare_restore_points(
     present.retain(|name| recorded.contains(name) || Some(&**name) != being_written);
     let is_any_new = recorded.len() < present.len().min(BackupRuns::RESTORE_POINTS_MAX);
     (is_any_missing || is_any_new).then_some(LogCopyStep::RestorePoints { present, vanished })
+}
+
+/// Returns the step that records backups from before a fork that are no longer listed.
+///
+/// `backup remove-branch` deletes a timeline from its end. So a backup has vanished if later files
+/// of its timeline are still there, and these may be useless without it.
+pub(super) async fn find_gone_before_forks(
+    timeline: &OwnTimeline,
+    survey: &BackupLocationSurvey,
+    recorded: &[BackupBeforeFork],
+) -> Result<Option<LogCopyStep>, StorageLocationError> {
+    let listed = BTreeSet::from_iter(survey.listed_files.iter().map(|file| &file.name));
+    let (mut gone, mut vanished) = (Vec::new(), Vec::new());
+    let mut log_ends = BTreeMap::new();
+    for BackupBeforeFork { name, branch, index } in
+        recorded.iter().filter(|it| !listed.contains(&it.name))
+    {
+        if !log_ends.contains_key(branch) {
+            let log = timeline.segment_folder_of(branch).list(*index).await?;
+            log_ends.insert(branch, log.files.iter().map(|file| file.last).max());
+        }
+        let newest_backup = survey.other_timelines.get(branch).map(|header| header.index);
+        gone.push(name.clone());
+        vanished.extend((log_ends[branch].max(newest_backup) > Some(*index)).then(|| name.clone()));
+    }
+    Ok((!gone.is_empty()).then_some(LogCopyStep::GoneBeforeFork { gone, vanished }))
 }
 
 /// Returns the time of the oldest recorded restore point, in Unix milliseconds.

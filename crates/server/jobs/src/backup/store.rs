@@ -61,7 +61,12 @@ pub(super) struct OwnTimeline {
 impl OwnTimeline {
     /// Returns the folder of the backup location that holds this timeline's copied Raft log.
     pub(super) fn segment_folder(&self) -> SegmentFolder<'_> {
-        SegmentFolder::new(&self.location, &self.history_id, &self.id)
+        self.segment_folder_of(&self.id)
+    }
+
+    /// Returns the folder with the copied log of any timeline of this cluster's history.
+    pub(super) fn segment_folder_of(&self, timeline: &str) -> SegmentFolder<'_> {
+        SegmentFolder::new(&self.location, &self.history_id, timeline)
     }
 
     /// Whether a backup has this cluster's current history id and a valid signature of this

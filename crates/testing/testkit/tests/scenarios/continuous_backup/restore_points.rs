@@ -33,4 +33,21 @@ mod extended {
         site.cluster.node(1).wait_warning("backup_vanished", false).await.unwrap();
         site.cluster.finish().await.unwrap();
     }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_backup_from_before_a_fork_is_watched_while_the_other_timeline_needs_it() {
+        let site = Site::new(watchful("before-fork")).await;
+        site.protect("PLACE");
+        let (shared, old) = (site.files(".srb").remove(0), site.branch());
+        let images = site.take_images().await;
+        site.create_key().await;
+        site.roll_back(&images).await;
+        site.has_left(&old).await;
+        assert_eq!(site.schedule()["vanished_restore_points"], 0);
+
+        fs::remove_file(shared).unwrap();
+        site.cluster.node(1).wait_warning("backup_vanished", true).await.unwrap();
+        assert_eq!(site.schedule()["vanished_restore_points"], 1);
+        site.cluster.finish().await.unwrap();
+    }
 }
