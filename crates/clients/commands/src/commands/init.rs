@@ -542,8 +542,7 @@ fn print_shares_and_token(output: Output, formed: &FormedCluster) -> anyhow::Res
     output.print_text(text.as_str())
 }
 
-/// Tells the operator of a new cluster to hand out the shares, unseal, and set up backups and audit
-/// retention.
+/// Tells the operator of a new cluster to hand out the shares, unseal, and schedule backups.
 fn print_steps_after_init(args: &InitArgs, shares: u32, threshold: u32, token_path: &Path) {
     let next = if args.unsealer.is_empty() {
         "Next: strongroom unseal"
@@ -554,9 +553,7 @@ fn print_steps_after_init(args: &InitArgs, shares: u32, threshold: u32, token_pa
     eprintln!(
         "\nAny {} of the {shares} shares unseal a node. Give each share to {}, and delete \
          the copies here. The shares are never shown again.\nAfter the first unseal, delete the \
-         init token {}.\nThe audit log grows by about 350 bytes with each operation, and is kept forever \
-         until you set a limit: see `strongroom audit retention set --help`.\nKeys are lost with the \
-         nodes until you run `strongroom backup schedule set PLACE --continuous --hold-new-material`.\n{next}",
+         init token {}.\nThen schedule backups: `strongroom backup schedule set PLACE`.\n{next}",
         threshold,
         if args.holder.is_empty() { "another operator" } else { "its holder" },
         token_path.display()

@@ -293,6 +293,7 @@ mod tests {
         let seal_epoch = Some(SealEpoch(2));
         let last = LastBackup { started_at: UnixMillis(7), name: "n".into(), bytes: 9, seal_epoch };
         let runs = BackupRuns {
+            before_forks: vec![store::BackupBeforeFork { index: 7, ..<_>::default() }],
             outdated_before: UnixMillis(3),
             last: Some(last),
             failures: 2,

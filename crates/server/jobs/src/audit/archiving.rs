@@ -189,11 +189,8 @@ impl Archiver {
                 Arc::clone(archive_client)
             }
             _ => {
-                let opened = open_archive_location(
-                    &core.config,
-                    &archive.destination,
-                    archive.store.as_ref(),
-                );
+                let AuditArchive { destination, store, .. } = archive;
+                let opened = open_archive_location(&core.config, destination, store.as_ref());
                 let opened = opened.map_err(|error| anyhow::anyhow!(error.to_archive_message()))?;
                 Arc::clone(&self.cached_archive.insert((retention.revision(), Arc::new(opened))).1)
             }

@@ -308,10 +308,7 @@ where
                 confirmed_time = read_index_time(core, caller).await?.max(UnixMillis(1));
                 continue;
             }
-            let missing = hold::missing_backups(core, &context.secrets);
-            if let Some(missing) = missing.map_err(|error| errors::internal(&error))? {
-                return Err(errors::backups_required(missing));
-            }
+            hold::require_backups(core, &context.secrets)?;
         }
         if let Some(wait) = waits.next(core, decision.has_new_material, result.as_ref().err()) {
             drop((context, decision, result));

@@ -82,6 +82,12 @@ pub fn missing_backups(
     internal_transactions::decide_on(core, secrets, MissingBackups::find_unaccepted)
 }
 
+/// Refuses a new key or version if it would get no backup, and nobody has accepted that.
+pub(crate) fn require_backups(core: &NodeCore, secrets: &Secrets) -> Result<(), Status> {
+    let missing = missing_backups(core, secrets).map_err(|error| errors::internal(&error))?;
+    missing.map_or(Ok(()), |missing| Err(errors::backups_required(missing)))
+}
+
 /// Whether continuous backup currently holds back new key material.
 pub fn is_hold_enabled(core: &NodeCore) -> bool {
     core.replica.backups.progress.borrow().holds_new_material()
