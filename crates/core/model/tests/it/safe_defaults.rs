@@ -1,11 +1,11 @@
 //! What backups and the audit log do while nobody has set anything but a backup location.
 
-use strongroom_base::{HistoryId, LogIndex, NodeId};
+use strongroom_base::{HistoryId, LogIndex, NodeId, Revision};
 use strongroom_crypto::{SecretBytes, TokenSecret};
 use strongroom_model::{
     self as model, AuditArchive, AuditRetentionLimits, AuditRetentionState, BackupAttemptOutcome,
-    ContinuousBackupUpdate, DiskRoom, LastBackup, LogCopyStep, MissingBackups, ObjectStoreAccess,
-    UpdateBackupSchedule, migration::VERSION_PREVIOUS,
+    ContinuousBackupUpdate, DiskRoom, EarlierHistory, LastBackup, LogCopyStep, MissingBackups,
+    ObjectStoreAccess, UpdateBackupSchedule, migration::VERSION_PREVIOUS,
 };
 use strongroom_state::TransactionVerdict;
 
@@ -70,7 +70,7 @@ impl World {
         let outcome = BackupAttemptOutcome::Succeeded {
             backup,
             index: ctx.applied,
-            timeline: String::new(),
+            timeline: scheduled(self).progress.timelines.own_timeline_id(),
             unerased: String::new(),
             has_replaced_secrets: false,
             is_extra: false,
@@ -120,7 +120,16 @@ impl World {
 
     /// Gives the cluster a new history, which is all that these settings see of a restore.
     fn restore(&mut self, history: u8) {
-        self.now.cluster.history = HistoryId::from_bytes([history; 16]);
+        let last_revision = Revision(self.now.context().applied.0);
+        let cluster = &mut self.now.cluster;
+        let history = std::mem::replace(&mut cluster.history, HistoryId::from_bytes([history; 16]));
+        cluster.earlier_histories.push(EarlierHistory {
+            history,
+            last_revision,
+            audit_size: 0,
+            highest_node: 0,
+            exposed_audit_key: None,
+        });
     }
 }
 

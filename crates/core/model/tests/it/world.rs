@@ -76,7 +76,7 @@ impl RowSource for View {
         let stored = row(&self.tables, table.number(), id.as_bytes()).unwrap();
         Ok(stored.map(|stored| {
             let address = RowAddress {
-                history: self.cluster.history,
+                history: self.cluster.history_of_row(stored.revision),
                 table: table.number(),
                 row_id: id.as_bytes(),
             };

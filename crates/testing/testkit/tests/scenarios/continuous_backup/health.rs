@@ -22,6 +22,8 @@ async fn a_scheduled_backup_counts_only_while_it_is_seen() {
     is_missing(&site, 1).await;
     assert!(!site.says("doctor", 2, "can't be read").contains("every key version"));
     fs::create_dir(&place).unwrap();
+    site.says("backup schedule update --keep 40", 0, "has nothing of this cluster");
+    site.says("backup schedule set PLACE/share", 0, "");
     until("an extra backup", async || site.files("extra").len() == 1).await;
     is_missing(&site, 0).await;
     site.says("backup schedule show", 0, &format!("{} is missing", name(&lost)));

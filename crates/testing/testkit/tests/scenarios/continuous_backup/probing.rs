@@ -13,7 +13,8 @@ async fn set_and_update_change_only_what_they_are_given() {
     let without_keys = CliRunner::new(&site.cluster, &site.tenant.administrator);
     without_keys.expect_output("backup schedule update --keep-log 2d", 0, "keep-log: all → 48h");
     let destination = site.schedule()["destination"].take();
-    let said = site.says(&format!("backup schedule set {}", destination.as_str().unwrap()), 0, "");
+    let line = format!("backup schedule set {}", destination.as_str().unwrap());
+    let said = site.store_shell().with_env([("AWS_CA_BUNDLE", "")]).expect_output(&line, 0, "");
     assert!(!said.contains('→'), "{said}");
     let shown = site.schedule();
     let kept =
