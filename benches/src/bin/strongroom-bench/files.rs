@@ -122,7 +122,7 @@ impl Stand {
     }
 
     async fn own(&self, arguments: &[&str], from: &str, to: &str) -> anyhow::Result<f64> {
-        let arguments = [&["file"], arguments, &["--in", from, "--out", to]].concat();
+        let arguments = [&["file"], arguments, &["--no-sync", "--in", from, "--out", to]].concat();
         self.timed(&self.strongroom, &arguments, to).await
     }
 

@@ -49,11 +49,13 @@ pub(crate) fn run(
     run_server: ServerCommandRunner,
 ) -> anyhow::Result<u8> {
     let is_for_holder = shares_for_cluster(&cli.command).is_some();
-    run_command(cli, version, environment, run_server).map_err(|error| {
+    let code = run_command(cli, version, environment, run_server).map_err(|error| {
         // A holder has a cluster already, so the usual advice to start one would mislead.
         let lacks_cluster = error.downcast_ref() == Some(&NO_CLUSTER);
         if is_for_holder && lacks_cluster { anyhow::anyhow!(NO_CLUSTER_FOR_SHARE) } else { error }
-    })
+    })?;
+    crate::files::sync_standard_output()?;
+    Ok(code)
 }
 
 #[expect(clippy::too_many_lines, reason = "a list")]

@@ -3,10 +3,13 @@
 
 use std::{
     fs::{self, File},
-    io::Read,
-    os::unix::{
-        ffi::OsStrExt as _,
-        fs::{DirBuilderExt as _, MetadataExt as _},
+    io::{self, Read, Write as _},
+    os::{
+        fd::AsFd,
+        unix::{
+            ffi::OsStrExt as _,
+            fs::{DirBuilderExt as _, MetadataExt as _},
+        },
     },
     path::{Path, PathBuf},
 };
@@ -132,6 +135,22 @@ pub fn write(
     existing: OverwritePolicy,
 ) -> anyhow::Result<()> {
     open_target(path, privacy, existing)?.write(bytes).map_err(to_user_error)
+}
+
+/// Returns the file behind a standard stream, unless that is a pipe, a terminal or another device.
+pub(crate) fn as_ordinary_file(stream: impl AsFd) -> Option<File> {
+    let file = File::from(stream.as_fd().try_clone_to_owned().ok()?);
+    file.metadata().ok()?.is_file().then_some(file)
+}
+
+/// Makes a result durable that the shell has redirected to a file.
+pub(crate) fn sync_standard_output() -> anyhow::Result<()> {
+    let Some(file) = as_ordinary_file(io::stdout()) else { return Ok(()) };
+    match io::stdout().flush().and_then(|()| file.sync_all()) {
+        // Some file systems, such as /proc, have nothing to sync.
+        Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
+        synced => synced.context("can't write standard output to disk"),
+    }
 }
 
 /// Converts a write error into a message for the user, which suggests `--force` if the file exists.

@@ -130,6 +130,7 @@ pub(crate) fn ensure_for_tests<'a>(
         ("iproute2", lacks(&["ip", "/usr/sbin/ip"], &["-V"])),
         ("curl", more.contains(&LongTestDependency::Python) && lacks(&["curl"], &version)),
         ("nftables", lacks(&["nft", "/usr/sbin/nft"], &version)),
+        ("strace", lacks(&["strace"], &version)),
         ("libfaketime", FAKETIME_DIRECTORIES.iter().all(|pattern| expand(pattern).is_empty())),
         ("chromium", more.contains(&LongTestDependency::Chromium) && lacks(&browsers, &version)),
         (

@@ -1,6 +1,7 @@
 //! What a newcomer does: `strongroom dev`, and a shell with nothing but the variables that it prints.
 
 mod advice;
+mod files;
 mod guesses;
 mod long_examples;
 

@@ -40,7 +40,7 @@ restored from it. To destroy a key permanently, also delete the old backups.
 Examples:
   strongroom backup create /backup
   strongroom backup create s3://backups/strongroom --endpoint https://minio.example:9000
-  strongroom backup create - | ssh archive 'cat > strongroom.srb'")]
+  strongroom backup create - | ssh archive 'cat > strongroom-$(date +%s).srb'")]
 pub(crate) struct CreateArgs {
     /// File or directory, or s3://BUCKET/PREFIX; - is standard output
     #[arg(value_name = "DEST")]

@@ -1,18 +1,15 @@
 //! The two formats of encrypted files: Strongroom's envelopes, and messages of the AWS Encryption
 //! SDK.
 
-use std::io::Cursor;
-
-use anyhow::{Context as _, anyhow, bail};
+use anyhow::{anyhow, bail};
 use serde::Serialize;
 use strongroom_client::{
     Error,
     esdk::{self, MessageError},
 };
 use strongroom_operations::Reason;
-use tokio::io::AsyncReadExt as _;
 
-use super::streams::InputStream;
+use super::streams::{self, InputStream};
 use crate::mistakes;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, Serialize)]
@@ -27,18 +24,13 @@ pub(super) enum EncryptedFileFormat {
 impl EncryptedFileFormat {
     /// Detects the format of a stream, and returns it with a reader that starts at the beginning
     /// again. Unrecognised data is treated as an envelope, whose parser then refuses it.
-    pub(super) async fn detect(mut reader: InputStream) -> anyhow::Result<(Self, InputStream)> {
-        let mut beginning = Vec::new();
-        (&mut reader)
-            .take(mistakes::DETECTION_BYTES as u64)
-            .read_to_end(&mut beginning)
-            .await
-            .context("can't read the stream")?;
+    pub(super) async fn detect(reader: InputStream) -> anyhow::Result<(Self, InputStream)> {
+        let (beginning, reader) = streams::peek(reader, mistakes::DETECTION_BYTES).await?;
         if let Some(mistake) = mistakes::instead_of_file(&beginning) {
             bail!(mistake);
         }
         let format = if esdk::is_message(&beginning) { Self::AwsEsdk } else { Self::Strongroom };
-        Ok((format, Box::new(Cursor::new(beginning).chain(reader))))
+        Ok((format, reader))
     }
 }
 

@@ -17,11 +17,11 @@ use crate::{
 #[command(after_help = "\
 The content is copied and verified. Its data key stays the same, so anyone who has that data key,
 or an old copy of the file and access to an old key, can still read the result. To prevent this,
-decrypt the file and encrypt it again.
+use `strongroom file re-encrypt`.
 
 Examples:
   strongroom file rewrap --key-id alias/new --in orders.db.sre --out orders.db.sre --force
-  strongroom file rewrap --add --key-id alias/escrow < photos.tar.sre > escrowed.sre")]
+  strongroom file rewrap --add --key-id alias/escrow --in photos.tar.sre --out escrowed.sre")]
 pub(crate) struct RewrapArgs {
     /// New key: key id, alias, or ARN. May be repeated: any one of the keys can decrypt the file
     #[arg(long, value_name = "KEY", required = true)]
@@ -54,7 +54,7 @@ pub(super) async fn run(args: RewrapArgs, session: CommandSession) -> anyhow::Re
         else {
             bail!(
                 "a message of the AWS Encryption SDK can't be rewrapped: use `strongroom file \
-                 decrypt`, then `strongroom file encrypt --format aws-esdk`"
+                 re-encrypt`"
             );
         };
         Ok(rewrap.run(&session.client, &mut reader, &mut writer).await?)

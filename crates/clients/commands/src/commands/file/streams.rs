@@ -1,7 +1,7 @@
 //! The input and output streams of `strongroom file`.
 
 use std::{
-    io::{self, IsTerminal as _},
+    io::{self, Cursor, IsTerminal as _},
     path::PathBuf,
 };
 
@@ -11,7 +11,7 @@ use serde::Serialize;
 use strongroom_files::is_standard_output;
 use tokio::{
     fs::File,
-    io::{AsyncRead, AsyncWrite},
+    io::{AsyncRead, AsyncReadExt as _, AsyncWrite},
     signal::unix::{SignalKind, signal},
 };
 
@@ -37,9 +37,13 @@ pub(super) struct FileOutputArgs {
     /// Replace an existing file, or write to a terminal
     #[arg(long)]
     force: bool,
-    /// Flush the file to disk before exiting, so that it survives a power failure
+    /// Wait until the --out file is on disk. This is the default
     #[arg(long)]
     sync: bool,
+    /// Don't wait until a new --out file is on disk. A power failure soon after can empty it, so keep
+    /// the input
+    #[arg(long, overrides_with = "sync")]
+    no_sync: bool,
 }
 
 impl FileOutputArgs {
@@ -87,7 +91,7 @@ impl FileOutputArgs {
     /// Moves the finished temporary file to its final name.
     async fn persist(&self, target: OutputTarget) -> anyhow::Result<()> {
         let keep =
-            if self.sync { OutputTarget::persist } else { OutputTarget::persist_without_sync };
+            if self.no_sync { OutputTarget::persist_without_sync } else { OutputTarget::persist };
         let kept = tokio::task::spawn_blocking(move || keep(target)).await;
         kept.context("writing was aborted")?.map_err(files::to_user_error)
     }
@@ -103,6 +107,17 @@ impl FileOutputArgs {
         }
         Ok(())
     }
+}
+
+/// Returns the first `bytes_max` bytes of a stream, and a reader that starts at the beginning again.
+pub(super) async fn peek(
+    mut reader: InputStream,
+    bytes_max: usize,
+) -> anyhow::Result<(Vec<u8>, InputStream)> {
+    let mut beginning = Vec::new();
+    let read = (&mut reader).take(bytes_max as u64).read_to_end(&mut beginning).await;
+    read.context("can't read the stream")?;
+    Ok((beginning.clone(), Box::new(Cursor::new(beginning).chain(reader))))
 }
 
 /// Runs `work`, and fails if SIGINT, SIGTERM or SIGHUP arrives first. Failing instead of dying lets

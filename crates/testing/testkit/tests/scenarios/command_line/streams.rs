@@ -41,7 +41,7 @@ pub(super) async fn files(site: &Workspace, keys: &Keys) {
 
     // Through pipes, an empty one included.
     for text in [&b""[..], b"a line\n"] {
-        let encrypt = ["file", "encrypt", "--key-id", &keys.first];
+        let encrypt = ["file", "encrypt", "--key-id", &keys.first, "--in", "/dev/stdin"];
         let made = site.call(&encrypt).with_token(ORDERS).with_input(text).succeeds().await;
         let opened = decrypt(&[]).with_input(&made.stdout).succeeds().await;
         assert_eq!(opened.stdout, text);
