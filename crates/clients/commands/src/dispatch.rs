@@ -119,7 +119,11 @@ fn run_command(
         Command::Status(args) => {
             with_session(global, environment, |session| status::run(args, session, environment))
         }
-        Command::Setup(args) => without_session(crate::commands::setup::run(&args, local())),
+        Command::Setup(args) => without_session(crate::commands::setup::run(
+            &args,
+            global.token_file.as_deref(),
+            local(),
+        )),
         Command::Health(args) => health::run(&args, local()),
         Command::Apply(args) => {
             with_session(global, environment, |session| apply::run(args, session, environment))

@@ -7,7 +7,7 @@
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, de::DeserializeOwned};
-use strongroom_files::configuration::merge_sources;
+use strongroom_files::configuration::{merge_sources, shorten_error};
 use strongroom_net::TlsPaths;
 
 /// The reason why a configuration can't be used.
@@ -39,8 +39,17 @@ impl ConfigSources {
     /// Reads a configuration from the file, the environment variables that begin with `prefix`, and
     /// the flags.
     pub fn read<T: DeserializeOwned>(&self, prefix: &str) -> Result<T, ConfigError> {
+        Ok(self.read_with_given(prefix)?.0)
+    }
+
+    /// Reads like [`Self::read`], and also returns the settings as they were given, without defaults.
+    pub fn read_with_given<T: DeserializeOwned>(
+        &self,
+        prefix: &str,
+    ) -> Result<(T, serde_json::Value), ConfigError> {
         let merged = merge_sources(self.file.as_deref(), prefix, &self.overrides)?;
-        Ok(merged.try_deserialize().map_err(strongroom_files::configuration::shorten_error)?)
+        let config = merged.clone().try_deserialize().map_err(shorten_error)?;
+        Ok((config, merged.try_deserialize()?))
     }
 
     /// Resolves the relative ones among `paths` against the configuration file's folder.

@@ -89,6 +89,10 @@ pub struct Config {
     /// Where to send the OTLP spans of requests.
     #[serde(default)]
     pub traces: Option<strongroom_traces::TracesConfig>,
+    /// The settings as the file, the environment and the flags gave them. They contain no secret,
+    /// because a configuration names only the files of secrets.
+    #[serde(skip)]
+    pub given: serde_json::Value,
     /// Whether `strongroom dev` runs the node, which alone can set this. The console then says so.
     #[serde(skip)]
     pub is_development: bool,
@@ -445,7 +449,8 @@ impl Config {
     ///
     /// A [`ConfigError`] that names the key and says what would be valid.
     pub fn load(sources: &ConfigSources) -> Result<Self, ConfigError> {
-        let mut config: Self = sources.read(ENVIRONMENT_PREFIX)?;
+        let (config, given) = sources.read_with_given::<Self>(ENVIRONMENT_PREFIX)?;
+        let mut config = Self { given, ..config };
         let paths = config.tls.paths_mut().into_iter().chain([&mut config.data_dir]);
         let region_paths = config.regions.iter_mut().flat_map(|it| [&mut it.ca, &mut it.token]);
         let provider_paths = config.console.identity_provider.iter_mut();

@@ -37,7 +37,7 @@ use strongroom_policy::{PolicyDocument, Team};
 pub use self::file::{File, FixedKey};
 use self::unexplained::AccessReport;
 use crate::{
-    commands::EXIT_SUCCESS,
+    commands::{EXIT_SUCCESS, setup::InstallComparison},
     connect::CommandSession,
     environment::Environment,
     output::{Output, printable},
@@ -46,7 +46,7 @@ use crate::{
 
 /// The exit code of `--check` if the cluster differs from the file, and of `--strict` if there is
 /// access that the file does not explain. Failures exit with 1.
-const EXIT_DRIFT: u8 = 3;
+pub(super) const EXIT_DRIFT: u8 = 3;
 /// The key of the tag that records which file created a resource. Its value is the file's `owner`.
 const OWNER_TAG: &str = "apply-owner";
 
@@ -119,8 +119,13 @@ pub(crate) async fn run(
     if args.prune {
         plan.plan_prune(&session).await.context("nothing was changed")?;
     }
-    let has_drift = args.check && (!plan.changes.is_empty() || !plan.still_referenced.is_empty());
     let should_apply = !args.dry_run && !args.check;
+    if !should_apply {
+        let (folder, caller) = (args.file.parent().unwrap_or(&args.file), &plan.caller);
+        plan.install =
+            InstallComparison::of(&file, folder, &session, &caller.arn, &caller.region).await?;
+    }
+    let has_drift = args.check && plan.finds_drift();
     let documents = std::mem::take(&mut plan.documents);
     let mut notes = std::mem::take(&mut plan.unmanaged_access_notes);
     let finish = async {
@@ -211,6 +216,9 @@ pub struct ApplyPlan<'a> {
     unmanaged_access_notes: Vec<String>,
     /// The new and changed policy documents, each with the prefix for notes about it.
     documents: Vec<(String, PolicyDocument)>,
+    /// How the cluster differs from the table `[install]`, if that was compared. No change of the plan
+    /// removes such a difference.
+    install: Option<InstallComparison>,
 }
 
 impl<'a> ApplyPlan<'a> {
@@ -237,6 +245,7 @@ impl<'a> ApplyPlan<'a> {
             reuses_names,
             team: team::validate_team_file(file, client).await.context("nothing was changed")?,
             documents: Vec::new(),
+            install: None,
             still_referenced: Vec::new(),
             kept_leavers: Vec::new(),
             unmanaged_access_notes: Vec::new(),
@@ -264,6 +273,13 @@ impl<'a> ApplyPlan<'a> {
             .await
             .with_context(|| format!("nothing was changed, because of {}", plan.subject))?;
         Ok(plan)
+    }
+
+    /// Returns whether the cluster differs from the file.
+    fn finds_drift(&self) -> bool {
+        !self.changes.is_empty()
+            || !self.still_referenced.is_empty()
+            || self.install.as_ref().is_some_and(InstallComparison::differs)
     }
 
     /// Makes the planned changes without listing them, and stops at the first that fails.
@@ -338,14 +354,20 @@ impl<'a> ApplyPlan<'a> {
         if output.is_json() {
             return output.json(&serde_json::json!({
                 "applied": is_applied, "changes": self.changes, "kept_for_others": self.still_referenced,
-                "access": access,
+                "access": access, "install": self.install,
             }));
         }
+        let differing = self.install.as_ref().filter(|comparison| comparison.differs());
+        if let Some(comparison) = differing {
+            output.print_text(comparison.to_text())?;
+        }
         output.print_text(match (self.changes.len(), is_applied) {
+            (0, _) if differing.is_some() => "Nothing else to change.".to_owned(),
             (0, _) => "Nothing to change.".to_owned(),
             (count, true) => format!("Changes made: {count}"),
             (count, false) => format!("Changes that would be made: {count}"),
         })?;
+        self.install.iter().for_each(InstallComparison::print_notes);
         access.print();
         Ok(())
     }

@@ -1,33 +1,38 @@
 //! `strongroom setup`: takes the next step from a file that describes a cluster to that cluster (ADR
 //! 0110).
 //!
-//! Each step is an ordinary command, which runs as a child process. The next step follows from the
-//! files beside the description and from the state of the nodes, so the command can be repeated.
+//! The next step follows from the state of the nodes, so the command can be repeated. Files beside the
+//! description can stop a step, but their absence never starts one that replaces a CA or a root key.
 
+mod comparison;
+mod hosts;
 mod install;
+mod steps;
 
 use std::{
     fs,
     path::{Path, PathBuf},
-    process::{Command, Stdio},
 };
 
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
-use futures::future::join_all;
-use serde_json::{Value, json};
-use strongroom_client::{Client, Config, proto::NodeState};
+use serde::Serialize;
+use serde_json::json;
+use strongroom_client::proto::{NodeState, SealStatusResponse};
 use strongroom_operations::Reason;
 
-pub(crate) use self::install::Install;
+pub(crate) use self::{comparison::InstallComparison, install::Install};
+use self::{
+    hosts::HostStatuses,
+    steps::{StepFailure, words},
+};
 use crate::{
     commands::{
         EXIT_SUCCESS,
-        apply::File,
-        tls::{bracketed, config::DEFAULT_CLIENT_PORT, without_brackets},
+        apply::{EXIT_DRIFT, File},
     },
     files::{self, FilePrivacy, OverwritePolicy},
-    output::{Output, printable, shell_word},
+    output::{Output, shell_word},
     shares::{
         holder_file::{Destination, HolderFile},
         parse_holders,
@@ -35,6 +40,8 @@ use crate::{
 };
 
 const ADMINISTRATOR_TOKEN: &str = "shares/administrator-token.txt";
+/// Lets `init` be repeated until the first unseal.
+const INIT_TOKEN: &str = "shares/init-token";
 /// Has the arguments with which the nodes' files were created.
 const RECORDED_ARGUMENTS: &str = "pki/setup.json";
 
@@ -44,136 +51,198 @@ FILE is a file for `strongroom apply` with an [install] table. Each run performs
 it can, and tells you what to do next. Repeat the command until it reports that the cluster is
 set up. It keeps its files in the directories pki and shares beside FILE. See docs/install.md.
 
+If the cluster differs from [install], the command says how to remove each difference, and exits
+with 3. If you have moved the administrator's token, name it with --token-file.
+
 Example:
   strongroom setup cluster.toml")]
 pub(crate) struct SetupArgs {
     /// The file that describes the cluster, TOML or JSON
     #[arg(value_name = "FILE")]
     file: PathBuf,
+    /// If the directory pki is missing, create a CA although there are signs of an earlier one
+    #[arg(long)]
+    new_ca: bool,
+    /// Create a new root key although there was one before. All earlier shares are then useless for
+    /// these nodes. A cluster refuses this after its first unseal
+    #[arg(long)]
+    repeat_init: bool,
 }
 
 /// The directory of a description, in which the steps run.
 struct Setup<'a> {
+    args: &'a SetupArgs,
     /// The absolute path of the description.
     path: PathBuf,
     folder: PathBuf,
     install: &'a Install,
+    /// The absolute path of an administrator's token, which may not exist yet.
+    token_file: PathBuf,
     output: Output,
 }
 
-/// Runs `strongroom setup`.
-pub(crate) async fn run(args: &SetupArgs, output: Output) -> anyhow::Result<u8> {
+/// What must happen before the setup can go on.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+enum WaitsFor {
+    Nodes,
+    Holders,
+    Approval,
+    Differences,
+}
+
+/// The result of one run.
+struct Progress {
+    /// `None` if the cluster is set up.
+    waits_for: Option<WaitsFor>,
+    /// What people must do next.
+    advice: String,
+}
+
+/// Runs `strongroom setup`. `token_file` is the value of `--token-file`.
+pub(crate) async fn run(
+    args: &SetupArgs,
+    token_file: Option<&Path>,
+    output: Output,
+) -> anyhow::Result<u8> {
     let file = File::read(&args.file)?;
-    let install =
-        file.install.as_ref().context("the file has no table [install]: see docs/install.md")?;
-    install.check()?;
+    let install = Install::of(&file)?;
     let path = args.file.canonicalize().context("FILE must be a file")?;
     let folder = path.parent().context("a file has a directory")?.to_owned();
-    let setup = Setup { path, folder, install, output };
-    let (step, advice) = setup.advance(&file).await?;
+    let token_file = match token_file {
+        Some(path) => std::path::absolute(path)?,
+        None => folder.join(ADMINISTRATOR_TOKEN),
+    };
+    let setup = Setup { args, path, folder, install, token_file, output };
+    let Progress { waits_for, advice } = setup.advance(&file).await?;
     if output.is_json() {
-        output.json(&json!({ "waits_for": step, "advice": advice }))?;
+        output.json(&json!({ "waits_for": waits_for, "advice": advice }))?;
     }
-    output.print_text(advice).map(|()| EXIT_SUCCESS)
+    output.print_text(advice)?;
+    Ok(if waits_for == Some(WaitsFor::Differences) { EXIT_DRIFT } else { EXIT_SUCCESS })
 }
 
 impl Setup<'_> {
-    /// Does what is possible now. Returns whom the setup then waits for, and what they must do.
-    async fn advance(&self, file: &File) -> anyhow::Result<(Option<&'static str>, String)> {
-        let mut arguments = words(["tls", "init", "--dir", "pki", "--write-config", "--addresses"]);
-        arguments.push(self.install.hosts.join(","));
+    /// Does what is possible now.
+    async fn advance(&self, file: &File) -> anyhow::Result<Progress> {
+        let mut tls_init = words(["tls", "init", "--dir", "pki", "--write-config", "--addresses"]);
+        tls_init.push(self.install.hosts.join(","));
         let settings = self.install.node_settings(file.directory_settings());
-        arguments.extend(settings.iter().map(|it| format!("--set={it}")));
-        let recorded = serde_json::to_string(&arguments)?;
+        tls_init.extend(settings.iter().map(|setting| format!("--set={setting}")));
         if !self.folder.join("pki").exists() {
-            self.holder_arguments()?;
-            self.run(&arguments)?;
-            let path = self.folder.join(RECORDED_ARGUMENTS);
-            files::write(&path, recorded.as_bytes(), FilePrivacy::Usual, OverwritePolicy::Refuse)?;
-            return Ok((Some("nodes"), self.installation_advice()));
+            return self.create_ca(&tls_init).await;
         }
-        let earlier = fs::read_to_string(self.folder.join(RECORDED_ARGUMENTS));
-        ensure!(
-            earlier.context(
-                "the directory pki is not from `strongroom setup`: use another directory"
-            )? == recorded,
-            "the hosts or the settings of the nodes have changed since their files were created. If no node is \
-             installed yet, delete the directory pki. For a running cluster, see docs/members.md, and use `strongroom apply`"
-        );
+        let recorded = fs::read_to_string(self.folder.join(RECORDED_ARGUMENTS))
+            .context("the directory pki is not from `strongroom setup`: use another directory")?;
 
         let destination = self.destination()?;
-        let mut states = node_states(&destination).await?;
-        // Until the first unseal, `init` can be repeated if its answer was lost.
-        let lacks_shares = !self.folder.join(ADMINISTRATOR_TOKEN).exists();
-        if lacks_shares && !states.contains(&NodeState::Unsealed) {
-            self.form_cluster()?;
-            states = node_states(&destination).await?;
+        let hosts = HostStatuses::fetch(&destination).await?;
+        let Some(seal) = hosts.newest_root_key().filter(|_| !self.args.repeat_init) else {
+            // The hosts and settings of a formed cluster are compared with that cluster instead.
+            let is_formed = hosts.newest_root_key().is_some() || self.has_run_init()?;
+            ensure!(
+                is_formed || recorded == serde_json::to_string(&tls_init)?,
+                "the hosts or the settings of the nodes have changed since their files were created. If no node is \
+                 installed yet, move the directory pki away, and run this command again"
+            );
+            self.form_cluster(hosts)?;
+            self.write_holder_files(&destination)?;
+            return self.wait_for_holders(&destination, self.install.threshold()?);
+        };
+        if self.write_holder_files(&destination)? {
+            return self.wait_for_holders(&destination, seal.threshold);
         }
-        let has_new_files = self.write_holder_files(&destination)?;
-        let is_serving = states.iter().all(|it| *it == NodeState::Unsealed);
-        ensure!(
-            is_serving || has_new_files,
-            "not all nodes are unsealed yet. {}",
-            self.holder_advice(&destination)?
-        );
-        if has_new_files {
-            return Ok((Some("holders"), self.holder_advice(&destination)?));
+        if hosts.any_is(NodeState::Sealed) || hosts.any_is(NodeState::Verifying) {
+            bail!(self.sealed_message(&destination, seal)?);
         }
-        self.configure()
+        let progress = self.configure()?;
+        if progress.waits_for.is_none() {
+            hosts.require_unsealed()?;
+        }
+        Ok(progress)
     }
 
-    fn installation_advice(&self) -> String {
-        let hosts = self.install.hosts.iter().zip(1..);
-        let lines = hosts.map(|(host, id)| {
+    /// Creates the CA and the nodes' files, unless the cluster seems to have them already.
+    async fn create_ca(&self, tls_init: &[String]) -> anyhow::Result<Progress> {
+        self.holder_arguments()?;
+        if !self.args.new_ca {
+            let advice = format!(
+                "but {} is missing. If this cluster was installed before, put that directory back; it does not \
+                 need ca-key.pem. To create another CA, add --new-ca",
+                self.shown("pki")
+            );
+            ensure!(
+                !self.has_run_init()?,
+                "{} is from an earlier run, {advice}",
+                self.shown("shares")
+            );
+            if let Some(address) = hosts::find_listening(&self.install.addresses()).await {
+                bail!("a program listens on {address} already, {advice}");
+            }
+        }
+        self.run(tls_init)?;
+        let (path, recorded) =
+            (self.folder.join(RECORDED_ARGUMENTS), serde_json::to_vec(tls_init)?);
+        files::write(&path, &recorded, FilePrivacy::Usual, OverwritePolicy::Refuse)?;
+
+        let lines = self.install.hosts.iter().zip(1..).map(|(host, id)| {
             format!("  on {host}: sudo strongroom join --install node-{id}.tar\n")
         });
-        format!(
+        let advice = format!(
             "The CA and the nodes' files are in {}.\nInstall the package on each host, copy its file there, and run\n{}\
              Then run this command again.",
             self.shown("pki"),
             String::from_iter(lines)
-        )
+        );
+        Ok(Progress { waits_for: Some(WaitsFor::Nodes), advice })
     }
 
-    fn holder_advice(&self, destination: &Destination) -> anyhow::Result<String> {
-        let command = if self.install.unsealer_name().is_some() {
-            "Each of them checks it".to_owned()
-        } else {
-            format!(
-                "{} of them unseal the nodes:\n  strongroom unseal --share-file NAME.holder --identity KEY\nThe others check theirs",
-                self.install.threshold()?
-            )
-        };
-        Ok(format!(
-            "Send each holder their file NAME.holder from {}. Tell them, in person or by phone, the addresses\n  {}\n\
-             and the fingerprint of the CA:\n  {}\n{command}:\n  strongroom share verify --share-file NAME.holder --identity KEY\n\
-             Then run this command again.",
-            self.shown("shares"),
-            destination.address.join(", "),
-            destination.ca_fingerprints()?.join(", "),
-        ))
+    /// Returns the files in the directory `shares`, other than the init token.
+    fn earlier_secrets(&self) -> anyhow::Result<Vec<PathBuf>> {
+        let shares = self.folder.join("shares");
+        if !shares.exists() {
+            return Ok(Vec::new());
+        }
+        let paths = fs::read_dir(shares)?.map(|entry| entry.map(|entry| entry.path()));
+        let mut paths = paths.collect::<Result<Vec<_>, _>>()?;
+        paths.retain(|path| !path.ends_with(INIT_TOKEN));
+        paths.sort();
+        Ok(paths)
     }
 
-    /// Returns how the holders reach the first nodes.
-    fn destination(&self) -> anyhow::Result<Destination> {
-        let address =
-            |host: &String| format!("{}:{DEFAULT_CLIENT_PORT}", bracketed(without_brackets(host)));
-        let ca = String::from_utf8(files::read_pem(&self.folder.join("pki/ca.pem"))?)?;
-        Ok(Destination { address: self.install.hosts.iter().map(address).collect(), ca })
+    /// Returns whether the files show that `init` has succeeded here. A failed one leaves only its token.
+    fn has_run_init(&self) -> anyhow::Result<bool> {
+        let is_token_spent =
+            self.folder.join("shares").exists() && !self.folder.join(INIT_TOKEN).exists();
+        Ok(is_token_spent || !self.earlier_secrets()?.is_empty())
     }
 
-    /// Returns the values of `init --holder`, after checking them.
-    fn holder_arguments(&self) -> anyhow::Result<Vec<String>> {
-        let holders = self.install.holders.iter().map(|(name, key)| match self.folder.join(key) {
-            path if path.exists() => format!("{name}={}", path.display()),
-            _ => format!("{name}={key}"),
-        });
-        let holders = Vec::from_iter(holders);
-        parse_holders(&holders, None).context("in install.holders")?;
-        Ok(holders)
-    }
+    /// Runs `init`. A root key that is not the first one needs `--repeat-init`, and replaces no file.
+    fn form_cluster(&self, hosts: HostStatuses) -> anyhow::Result<()> {
+        let is_formed = hosts.newest_root_key().is_some();
+        ensure!(
+            !hosts.any_is(NodeState::Unsealed),
+            "the cluster has been unsealed, so only `strongroom rekey begin` can replace its root key"
+        );
+        hosts.require_responses()?;
+        ensure!(
+            !is_formed || self.folder.join(INIT_TOKEN).exists(),
+            "`init` can be repeated only with {}, and only until the first unseal",
+            self.shown(INIT_TOKEN)
+        );
+        ensure!(
+            self.args.repeat_init || !self.has_run_init()?,
+            "the nodes are empty, but {} is from an earlier cluster. To get its keys back, restore a backup: see \
+             docs/disaster-recovery.md. To form a new cluster without them, add --repeat-init",
+            self.shown("shares")
+        );
+        let earlier = Vec::from_iter(self.earlier_secrets()?.iter().map(|path| shell_word(path)));
+        ensure!(
+            earlier.is_empty(),
+            "these files are from an earlier `init`, and are never replaced. Move them to another directory:\n  {}",
+            earlier.join("\n  ")
+        );
 
-    fn form_cluster(&self) -> anyhow::Result<()> {
         let mut arguments = words(["--profile", "operator", "init", "--share-dir", "shares"]);
         arguments.push(format!("--threshold={}", self.install.threshold()?));
         arguments.push(format!("--administrator={}", self.install.administrators[0]));
@@ -182,17 +251,76 @@ impl Setup<'_> {
         self.run(&arguments).map(drop)
     }
 
+    fn wait_for_holders(
+        &self,
+        destination: &Destination,
+        threshold: u32,
+    ) -> anyhow::Result<Progress> {
+        let command = if self.install.unsealer_name().is_some() {
+            "Each of them checks it".to_owned()
+        } else {
+            format!(
+                "{threshold} of them unseal the nodes:\n  strongroom unseal --share-file NAME.holder --identity KEY\nThe others check theirs"
+            )
+        };
+        let advice = format!(
+            "Send each holder their file NAME.holder from {}. Tell them, in person or by phone, the addresses\n  {}\n\
+             and the fingerprint of the CA:\n  {}\n{command}:\n  strongroom share verify --share-file NAME.holder --identity KEY\n\
+             Then run this command again.",
+            self.shown("shares"),
+            destination.address.join(", "),
+            destination.ca_fingerprints()?.join(", "),
+        );
+        Ok(Progress { waits_for: Some(WaitsFor::Holders), advice })
+    }
+
+    /// Says what to do about a formed cluster that has sealed nodes.
+    fn sealed_message(
+        &self,
+        destination: &Destination,
+        seal: &SealStatusResponse,
+    ) -> anyhow::Result<String> {
+        let advice = self.wait_for_holders(destination, seal.threshold)?.advice;
+        let mut message = format!("not all nodes are unsealed yet. {advice}");
+        let mut comparison = InstallComparison::default();
+        comparison.compare_seal(self.install, &self.folder, seal)?;
+        if comparison.differs() {
+            message += &format!("\n{}\nThese commands need unsealed nodes.", comparison.to_text());
+        }
+        if self.folder.join(INIT_TOKEN).exists() {
+            message += "\nIf the shares are lost or wrong, and no node was ever unsealed, --repeat-init creates new ones.";
+        }
+        Ok(message)
+    }
+
+    /// Returns how the holders reach the first nodes.
+    fn destination(&self) -> anyhow::Result<Destination> {
+        let ca = String::from_utf8(files::read_pem(&self.folder.join("pki/ca.pem"))?)?;
+        Ok(Destination { address: self.install.addresses(), ca })
+    }
+
+    /// Returns the values of `init --holder`, after checking them.
+    fn holder_arguments(&self) -> anyhow::Result<Vec<String>> {
+        let holders = self.install.holder_arguments(&self.folder);
+        parse_holders(&holders, None).context("in install.holders")?;
+        Ok(holders)
+    }
+
     /// Turns the files of `init` into holders' files. Returns whether there were any.
     fn write_holder_files(&self, destination: &Destination) -> anyhow::Result<bool> {
         let mut has_written = false;
         for name in self.install.holders.keys() {
             let share = self.folder.join(format!("shares/share-{name}.age"));
             if share.exists() {
+                let path = share.with_file_name(format!("{name}.holder"));
+                ensure!(
+                    !path.exists(),
+                    "{} would be replaced by the share in {}: move the older of the two away",
+                    path.display(),
+                    share.display()
+                );
                 let file = HolderFile::new(destination.clone(), &files::read_secret_text(&share)?);
-                file.write(
-                    &share.with_file_name(format!("{name}.holder")),
-                    OverwritePolicy::Replace,
-                )?;
+                file.write(&path, OverwritePolicy::Refuse)?;
                 fs::remove_file(share)?;
                 has_written = true;
             }
@@ -200,14 +328,46 @@ impl Setup<'_> {
         Ok(has_written)
     }
 
-    /// Gives the serving cluster its CA, its administrators and the rest of the description.
-    fn configure(&self) -> anyhow::Result<(Option<&'static str>, String)> {
+    /// Gives the serving cluster its CA, its administrators and the rest of the description, and
+    /// then compares it with `[install]`.
+    fn configure(&self) -> anyhow::Result<Progress> {
+        ensure!(
+            self.token_file.exists(),
+            "the next steps need an administrator's token, but {} is missing: name one with --token-file",
+            self.token_file.display()
+        );
+        self.delete_spent_secrets()?;
+        let status =
+            self.query(&words(["cluster", "ca", "show"]))?.map_err(StepFailure::into_error)?;
+        if status["certificate"].as_str().is_none_or(str::is_empty) {
+            self.run(&words(["cluster", "ca", "adopt", "pki"]))?;
+        }
+        let handed_over = self.create_administrators()?;
+
+        let apply = ["apply".to_owned(), self.path.display().to_string()];
+        self.announce(&apply);
+        let mut progress = match self.query(&apply)? {
+            Ok(_) => self.compare()?,
+            Err(failure) if failure.is(Reason::ApprovalRequired) => {
+                let id = failure.0["metadata"]["change_id"].as_str().unwrap_or("ID");
+                let advice = format!(
+                    "A second administrator must approve a change:\n  strongroom approval approve {id}\nThen run this command again."
+                );
+                Progress { waits_for: Some(WaitsFor::Approval), advice }
+            }
+            Err(failure) => return Err(failure.into_error()),
+        };
+        progress.advice.insert_str(0, &handed_over);
+        Ok(progress)
+    }
+
+    fn delete_spent_secrets(&self) -> anyhow::Result<()> {
         // The nodes have their own copies, unless they run from this folder, and no `init` can be
         // repeated any more.
         let spent = (1..=self.install.hosts.len())
             .filter(|id| !self.folder.join(format!("pki/data-{id}")).exists())
             .flat_map(|id| [format!("pki/node-{id}.tar"), format!("pki/node-{id}-key.pem")]);
-        for name in spent.chain(["shares/init-token".to_owned()]) {
+        for name in spent.chain([INIT_TOKEN.to_owned()]) {
             if self.folder.join(&name).exists() {
                 fs::remove_file(self.folder.join(&name))?;
                 eprintln!(
@@ -216,11 +376,11 @@ impl Setup<'_> {
                 );
             }
         }
-        let status =
-            self.query(&words(["cluster", "ca", "show"]))?.map_err(StepFailure::into_error)?;
-        if status["certificate"].as_str().is_none_or(str::is_empty) {
-            self.run(&words(["cluster", "ca", "adopt", "pki"]))?;
-        }
+        Ok(())
+    }
+
+    /// Creates the further administrators that are missing. Returns how to hand over their tokens.
+    fn create_administrators(&self) -> anyhow::Result<String> {
         let mut handed_over = Vec::new();
         for name in &self.install.administrators[1..] {
             match self.query(&words(["user", "show", name]))? {
@@ -245,117 +405,42 @@ impl Setup<'_> {
                 self.shown(&file)
             ));
         }
-
-        let apply = ["apply".to_owned(), self.path.display().to_string()];
-        self.announce(&apply);
-        let (step, advice) = match self.query(&apply)? {
-            Ok(_) => (None, self.final_advice()),
-            Err(failure) if failure.is(Reason::ApprovalRequired) => {
-                let id = failure.0["metadata"]["change_id"].as_str().unwrap_or("ID");
-                let advice = format!(
-                    "A second administrator must approve a change:\n  strongroom approval approve {id}\nThen run this command again."
-                );
-                (Some("approval"), advice)
-            }
-            Err(failure) => return Err(failure.into_error()),
-        };
-        Ok((step, handed_over.concat() + &advice))
+        Ok(handed_over.concat())
     }
 
-    fn final_advice(&self) -> String {
+    /// Compares the cluster with `[install]`, as `apply --check` does.
+    fn compare(&self) -> anyhow::Result<Progress> {
+        let mut check = words(["apply", "--dry-run", &self.path.display().to_string()]);
+        // Only an operator may read the nodes' settings.
+        if self.folder.join("pki/operator-key.pem").exists() {
+            check.extend(words(["--profile", "operator"]));
+        }
+        let mut result = self.query(&check)?.map_err(StepFailure::into_error)?;
+        let comparison: InstallComparison = serde_json::from_value(result["install"].take())?;
+        comparison.print_notes();
+        let export = format!(
+            "export STRONGROOM_CLIENT_CONFIG={} STRONGROOM_TOKEN_FILE={}",
+            self.shown("pki/client.toml"),
+            shell_word(&self.token_file),
+        );
+        if comparison.differs() {
+            let advice = format!("{}\nThe commands need:\n  {export}", comparison.to_text());
+            return Ok(Progress { waits_for: Some(WaitsFor::Differences), advice });
+        }
         let endpoint = self
             .install
             .shared_address()
-            .map(|it| format!(" AWS clients reach it at https://{it}."));
-        format!(
+            .map(|address| format!(" AWS clients reach it at https://{address}."));
+        let advice = format!(
             "The cluster is set up.{}\nMove {} to offline storage. Then check the cluster:\n  \
-             export STRONGROOM_CLIENT_CONFIG={} STRONGROOM_TOKEN_FILE={}\n  strongroom doctor --production",
+             {export}\n  strongroom doctor --production",
             endpoint.unwrap_or_default(),
             self.shown("pki/ca-key.pem"),
-            self.shown("pki/client.toml"),
-            self.shown(ADMINISTRATOR_TOKEN),
-        )
+        );
+        Ok(Progress { waits_for: None, advice })
     }
 
     fn shown(&self, name: &str) -> String {
         shell_word(&self.folder.join(name))
     }
-
-    /// Runs a step that must succeed.
-    fn run(&self, arguments: &[String]) -> anyhow::Result<Value> {
-        self.announce(arguments);
-        self.query(arguments)?.map_err(StepFailure::into_error)
-    }
-
-    fn announce(&self, arguments: &[String]) {
-        if !self.output.is_json() {
-            let words = arguments
-                .iter()
-                .map(|it| if it.starts_with('-') { it.clone() } else { shell_word(Path::new(it)) });
-            eprintln!("running: strongroom {}", printable(&Vec::from_iter(words).join(" ")));
-        }
-    }
-
-    /// Runs a command for this cluster, whatever the caller's variables select, and returns its JSON.
-    fn query(&self, arguments: &[String]) -> anyhow::Result<Result<Value, StepFailure>> {
-        let mut command = Command::new(std::env::current_exe()?);
-        for (name, _) in std::env::vars_os()
-            .filter(|(name, _)| name.to_string_lossy().starts_with("STRONGROOM_"))
-        {
-            command.env_remove(name);
-        }
-        command.env("STRONGROOM_CLIENT_CONFIG", self.folder.join("pki/client.toml"));
-        if self.folder.join(ADMINISTRATOR_TOKEN).exists() {
-            command.env("STRONGROOM_TOKEN_FILE", ADMINISTRATOR_TOKEN);
-        }
-        let done = command
-            .arg("--json")
-            .args(arguments)
-            .current_dir(&self.folder)
-            .stdin(Stdio::null())
-            .output()?;
-        if done.status.success() {
-            // A command that has no result prints nothing.
-            let result = serde_json::Deserializer::from_slice(&done.stdout).into_iter().next();
-            return Ok(Ok(result.transpose()?.unwrap_or_default()));
-        }
-        // Notes can precede the error's document.
-        let said = String::from_utf8_lossy(&done.stderr);
-        let document = said.find("{\n").and_then(|at| {
-            serde_json::Deserializer::from_str(&said[at..]).into_iter::<Value>().next()?.ok()
-        });
-        let Some(mut document) = document else { bail!("{}", said.trim()) };
-        Ok(Err(StepFailure(document["error"].take())))
-    }
-}
-
-/// The JSON form of the error with which a step has failed.
-struct StepFailure(Value);
-
-impl StepFailure {
-    fn is(&self, reason: Reason) -> bool {
-        self.0["reason"] == reason.text()
-    }
-
-    fn into_error(self) -> anyhow::Error {
-        let parts = ["context", "message", "hint"]
-            .map(|field| self.0[field].as_str().filter(|it| !it.is_empty()));
-        anyhow::anyhow!("{}", Vec::from_iter(parts.into_iter().flatten()).join(": "))
-    }
-}
-
-fn words<const N: usize>(words: [&str; N]) -> Vec<String> {
-    words.map(str::to_owned).to_vec()
-}
-
-/// Returns the state of each node. Fails if one does not answer.
-async fn node_states(destination: &Destination) -> anyhow::Result<Vec<NodeState>> {
-    let config = Config::new(&destination.address, destination.ca.as_bytes())?.with_fail_fast(true);
-    let client = Client::new(&config)?;
-    let states = client.nodes().iter().map(async |node| {
-        let status = node.seal_status().await;
-        let advice = "run `sudo strongroom join --install` there, and open its ports 7400 and 7401";
-        Ok(status.with_context(|| format!("{} does not answer: {advice}", node.address()))?.state())
-    });
-    join_all(states).await.into_iter().collect()
 }

@@ -318,7 +318,8 @@ impl ClusterService {
     ) -> Result<Response<v1::GetDebugFilesResponse>, Status> {
         super::seal::require_operator_certificate(&request)?;
         Ok(Response::new(v1::GetDebugFilesResponse {
-            configuration: format!("{:#?}\n", self.core.config),
+            // `apply --check` parses this JSON, to compare it with `[install]`.
+            configuration: format!("{:#}\n", self.core.config.given),
             metrics: self
                 .core
                 .monitoring

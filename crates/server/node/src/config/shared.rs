@@ -45,6 +45,7 @@ pub(crate) fn from_config(config: &Config) -> SharedSettings {
         kmip: _,
         log: _,
         traces: _,
+        given: _,
         is_development: _,
         fixed_keys: _,
         is_emulated: _,

@@ -120,6 +120,9 @@ holders = { alice = "../alice.pub" }
 threshold = 1
 administrators = ["alice"]
 unsealer = { name = "tpm", credential = "unseal" }
+
+[cluster]
+accepted_risks = { backups = "a test" }
 """)
 INSTALL = "sudo strongroom join --install tpm/pki/node-1.tar"
 inside("workstation", "strongroom setup tpm/cluster.toml")

@@ -74,6 +74,7 @@ mod extended {
     mod instructions;
     mod power_cut;
     pub(crate) mod rekey;
+    mod setup;
     mod token_ends;
     mod warnings;
 }

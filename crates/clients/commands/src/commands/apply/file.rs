@@ -51,7 +51,7 @@ pub struct File {
     pub(super) providers: BTreeMap<String, Provider>,
     /// The cluster-wide settings that the apply file declares, such as backups and audit retention.
     pub(super) cluster: Option<Cluster>,
-    /// The machines and people of a new cluster, for `strongroom setup`.
+    /// The machines and people of the cluster. `strongroom apply` only compares them.
     pub(crate) install: Option<crate::commands::setup::Install>,
     /// The SHA-256 of the file's content and of the documents that it refers to, in hexadecimal.
     /// TOML comments don't affect it.
@@ -327,6 +327,12 @@ impl File {
             cluster.backups.is_some()
                 || accepted.any(|id| id == strongroom_base::fields::RISK_NO_BACKUPS)
         })
+    }
+
+    /// Returns whether the file's table `users` gives this user the fixed role `administrator`.
+    pub(crate) fn declares_administrator(&self, name: &str) -> bool {
+        let roles = self.users.get(name).and_then(|user| user.roles.as_ref());
+        roles.is_some_and(|roles| roles.contains("administrator"))
     }
 
     /// Reads and validates an apply file in TOML or JSON, and loads the documents that it refers

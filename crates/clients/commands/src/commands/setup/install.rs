@@ -1,17 +1,27 @@
 //! The table `[install]` of the file that describes a cluster.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 
 use anyhow::{Context as _, ensure};
 use serde::Deserialize;
+use strongroom_base::fields::is_loopback_address;
 
-use crate::{commands::tls::config::DEFAULT_CLIENT_PORT, shares::choose_threshold};
+use crate::{
+    commands::{
+        apply::File,
+        tls::{bracketed, config::DEFAULT_CLIENT_PORT, without_brackets},
+    },
+    shares::choose_threshold,
+};
 
-/// The machines and people of a new cluster.
+/// The machines and people of a cluster.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Install {
-    /// The host names of the first nodes.
+    /// The host names of the nodes.
     pub(super) hosts: Vec<String>,
     /// A DNS name that has the addresses of all hosts.
     shared_name: Option<String>,
@@ -32,6 +42,23 @@ impl Install {
     /// The port for the shared name, which follows those for callers, members and monitoring.
     const SHARED_PORT: u16 = DEFAULT_CLIENT_PORT + 3;
 
+    /// Returns the table of a file from which a cluster can be set up.
+    pub(super) fn of(file: &File) -> anyhow::Result<&Self> {
+        let install = file
+            .install
+            .as_ref()
+            .context("the file has no table [install]: see docs/install.md")?;
+        install.check()?;
+        let is_trial = install.addresses().iter().all(|address| is_loopback_address(address));
+        ensure!(
+            is_trial || file.decides_about_backups(),
+            "the file has no backups, so the cluster would create no key. Under [cluster], add \
+             `backups = {{ destination = \"PLACE\" }}`. To run without backups, add \
+             `accepted_risks = {{ backups = \"REASON\" }}` there instead"
+        );
+        Ok(install)
+    }
+
     /// Checks what no single field shows.
     pub(super) fn check(&self) -> anyhow::Result<()> {
         ensure!(!self.hosts.is_empty(), "install.hosts must name a host");
@@ -48,6 +75,22 @@ impl Install {
         );
         ensure!(!self.holders.is_empty(), "install.holders must name the holders of the shares");
         self.threshold().map(drop)
+    }
+
+    /// Returns the address at which callers reach each host.
+    pub(super) fn addresses(&self) -> Vec<String> {
+        let address =
+            |host: &String| format!("{}:{DEFAULT_CLIENT_PORT}", bracketed(without_brackets(host)));
+        self.hosts.iter().map(address).collect()
+    }
+
+    /// Returns the values of `--holder`. The files of keys are relative to `folder`.
+    pub(super) fn holder_arguments(&self, folder: &Path) -> Vec<String> {
+        let argument = |(name, key): (&String, &String)| match folder.join(key) {
+            path if path.exists() => format!("{name}={}", path.display()),
+            _ => format!("{name}={key}"),
+        };
+        self.holders.iter().map(argument).collect()
     }
 
     /// Returns the number of holders who unseal a node.
@@ -81,6 +124,17 @@ impl Install {
         flatten("", &self.settings, &mut all);
         all
     }
+
+    /// Returns the nodes' settings that the table itself states, by their dotted keys.
+    pub(super) fn stated_settings(&self) -> BTreeMap<String, toml::Value> {
+        // The first setting is a default.
+        let stated = self.node_settings(Vec::new()).into_iter().skip(1);
+        let parse = |setting: String| {
+            let (key, value) = setting.split_once('=')?;
+            Some((key.to_owned(), value.parse().unwrap_or_else(|_| toml::Value::from(value))))
+        };
+        stated.filter_map(parse).collect()
+    }
 }
 
 fn flatten(prefix: &str, table: &toml::Table, all: &mut Vec<String>) {
@@ -89,5 +143,32 @@ fn flatten(prefix: &str, table: &toml::Table, all: &mut Vec<String>) {
             toml::Value::Table(inner) => flatten(&format!("{prefix}{key}."), inner, all),
             value => all.push(format!("{prefix}{key}={value}")),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn refusal(hosts: &str, cluster: &str) -> Option<String> {
+        let text = format!(
+            "[install]\nhosts = {hosts}\nholders.ann = 'ann.pub'\nadministrators = ['ann']\n[cluster]\n{cluster}"
+        );
+        let file: File = toml::from_str(&text).unwrap();
+        Install::of(&file).err().map(|error| error.to_string())
+    }
+
+    #[test]
+    fn only_a_trial_is_set_up_without_a_decision_about_backups() {
+        let hosts = "['localhost', 'kms-2']";
+        assert!(refusal(hosts, "accepted_risks.manual-unseal = 'on call'").is_some());
+        // Each way on that the error names works as it is printed.
+        let message = refusal(hosts, "").unwrap();
+        let ways = Vec::from_iter(message.split('`').skip(1).step_by(2));
+        assert_eq!(ways.len(), 2, "{message}");
+        for way in ways {
+            assert_eq!(refusal(hosts, way), None, "{way}");
+        }
+        assert_eq!(refusal("['localhost', '127.0.0.2', '::1']", ""), None);
     }
 }
