@@ -1,6 +1,8 @@
 //! The page for importing key material, which is encrypted before it leaves the browser or its
 //! owner's machine.
 
+mod openssl;
+
 use askama::Template;
 use axum::{
     extract::Path,
@@ -74,34 +76,10 @@ impl ImportWrappingKey {
 }
 
 impl ImportPage {
-    /// Returns the OpenSSL commands that generate material for this key's spec.
-    fn material(&self) -> String {
-        let pkcs8 = "openssl pkcs8 -topk8 -nocrypt -in private.pem -outform DER -out material.bin";
-        let spec = text::key_spec(self.key.key_spec);
-        match (spec, spec.strip_prefix("RSA_"), spec.strip_prefix("HMAC_")) {
-            (_, Some(bits), _) => format!(
-                "openssl genpkey -algorithm RSA -pkeyopt rsa_keygen_bits:{bits} -out private.pem\n{pkcs8}"
-            ),
-            (_, _, Some(bits)) => {
-                let bytes = bits.parse::<u32>().unwrap_or(256) / 8;
-                format!("openssl rand -out material.bin {bytes}")
-            }
-            ("ECC_NIST_EDWARDS25519", ..) => {
-                format!("openssl genpkey -algorithm ED25519 -out private.pem\n{pkcs8}")
-            }
-            (spec, ..) if spec.starts_with("ECC_") => {
-                let curve = match spec {
-                    "ECC_NIST_P256" => "P-256",
-                    "ECC_NIST_P384" => "P-384",
-                    "ECC_NIST_P521" => "P-521",
-                    _ => "secp256k1",
-                };
-                format!(
-                    "openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:{curve} -out private.pem\n{pkcs8}"
-                )
-            }
-            _ => "openssl rand -out material.bin 32".to_owned(),
-        }
+    const WRAP_COMMANDS: &str = openssl::WRAP_COMMANDS;
+
+    fn create_command(&self) -> String {
+        openssl::create_command(text::key_spec(self.key.key_spec))
     }
 }
 

@@ -38,8 +38,8 @@ prepare, write, read = commands("archives.md")
 os.environ.update(RCLONE_CONFIG_COLD_TYPE="alias", RCLONE_CONFIG_COLD_REMOTE=os.path.abspath("cold"))
 sh(f"mkdir reports; echo {SECRET} >reports/letter; head -c 20M /dev/urandom >reports/large")
 sh(prepare)
-sh(write)
-stored = Path("cold/archive/2026.tar.gz.sre")
+os.environ["ARCHIVE"] = sh(f"{write}echo $ARCHIVE").strip()
+stored = Path(os.environ["ARCHIVE"].replace(":", "/"))
 content = stored.read_bytes()
 assert len(content) > 20 << 20 and Path("reports/large").read_bytes()[1 << 20 :][:32] not in content
 read = f"rm -rf restored\n{read}diff -r reports restored/reports"

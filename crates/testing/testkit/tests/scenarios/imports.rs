@@ -237,15 +237,18 @@ mod long_command_line {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn every_kind_of_material_comes_in_by_the_documented_lines_of_openssl() {
-        let desk = Desk::new();
         let cluster = Cluster::builder("imports").serving().await.unwrap();
         let tenant = cluster.tenant().await.unwrap();
         let administrators = cluster.callers(&tenant.administrator);
         let user = cluster.node(3).caller().with_token(&tenant.user);
         let (mut imports, mut refused) = (0, 0);
         for &spec in KeySpec::ALL.iter().filter(|spec| spec.is_importable()) {
+            let desk = Desk::new();
             desk.follow(spec.name());
-            let made = KeyMaterial::import(spec, &desk.read("material.bin")).unwrap();
+            let material = desk.read("material.bin");
+            desk.follow(spec.name());
+            assert_eq!(desk.read("material.bin"), material, "{spec:?}");
+            let made = KeyMaterial::import(spec, &material).unwrap();
             let key_id = external(&administrators[0], spec).await;
             for &algorithm in WrappingAlgorithm::ALL {
                 // Each comes under a wrapping key of a different length, created on a different node.

@@ -153,11 +153,11 @@ fn check_audit_keys(desk: &Desk, new: &Site) {
         &token,
         &format!(
             "{verify} old-audit.pub receipt.txt; {verify} old-audit.pub $ARCHIVE
-            strongroom audit proof --sequence 5 > new-receipt.txt; {verify} audit.pub new-receipt.txt"
+            strongroom audit proof --sequence 5 > new-receipt.txt; {verify} new-audit.pub new-receipt.txt"
         ),
     );
     let public_key = |file| desk.read(file).splitn(3, '+').nth(2).unwrap().to_owned();
-    assert_ne!(public_key("old-audit.pub"), public_key("audit.pub"));
+    assert_ne!(public_key("old-audit.pub"), public_key("new-audit.pub"));
     let old_history = desk.read("old-audit.pub").split(['/', '+']).nth(2).unwrap().to_owned();
     for (line, refusal) in [
         (format!("{verify} old-audit.pub new-receipt.txt"), "error"),

@@ -159,14 +159,13 @@ async fn a_credential_under_a_tpm_unseals_and_the_shares_outlive_it() {
         &format!("type=tcp,port={}", port + 1),
     ]);
     let (_tpm, device) = (serve(tpm, address).await, format!("swtpm:host=127.0.0.1,port={port}"));
+    let create = PAGE.lines().find(|line| line.ends_with("> unseal.key")).unwrap();
+    sh(&folder, create.trim_start_matches("$ "));
     let encrypt = PAGE
         .lines()
-        .find_map(|line| line.strip_prefix("$ openssl rand -base64 32 > unseal.key"))
-        .map(|_| "openssl rand -base64 32 > unseal.key");
-    sh(&folder, encrypt.unwrap());
-    let encrypt = PAGE
-        .lines()
-        .find_map(|line| line.strip_prefix("$ systemd-creds "))
+        .find_map(|line| {
+            line.strip_prefix("$ test -e /etc/strongroom/unseal.cred || systemd-creds ")
+        })
         .unwrap()
         .replace("/etc/strongroom/", "");
     sh(
