@@ -56,9 +56,11 @@ fi
 /usr/share/doc/strongroom
 /usr/share/man/man1/*
 %config(noreplace) /etc/needrestart/conf.d/strongroom.conf
+# The package has no configuration of a service. Without these ghosts, an upgrade from a package that had
+# one would rename it to .rpmsave.
 %dir %attr(750, root, strongroom) /etc/strongroom
-%config(noreplace) %attr(640, root, strongroom) /etc/strongroom/strongroom.toml
+%ghost %config(noreplace) %attr(640, root, strongroom) /etc/strongroom/strongroom.toml
 %dir %attr(750, root, strongroom-front) /etc/strongroom-front
-%config(noreplace) %attr(640, root, strongroom-front) /etc/strongroom-front/strongroom-front.toml
+%ghost %config(noreplace) %attr(640, root, strongroom-front) /etc/strongroom-front/strongroom-front.toml
 %dir %attr(750, root, strongroom-s3) /etc/strongroom-s3
-%config(noreplace) %attr(640, root, strongroom-s3) /etc/strongroom-s3/strongroom-s3.toml
+%ghost %config(noreplace) %attr(640, root, strongroom-s3) /etc/strongroom-s3/strongroom-s3.toml

@@ -10,6 +10,7 @@ use crate::{
     dist, prerequisites, root,
     steps::{self, StepRunner},
     tools::{self, ExternalTool},
+    upgrade,
 };
 
 /// Required programs, each with its Debian package.
@@ -32,8 +33,9 @@ const CEPH: RequiredPrograms = &[
 
 /// The deployment tests, with the programs and tools that each needs. Each is a program in
 /// `crates/testing/testkit/tests/deploy`.
-const TESTS: [(&str, RequiredPrograms, &[ExternalTool]); 15] = [
+const TESTS: [(&str, RequiredPrograms, &[ExternalTool]); 16] = [
     ("machines", SYSTEMD, &[tools::AGE]),
+    ("debian-upgrade", SYSTEMD, &[]),
     ("image", DOCKER, &[tools::COMPOSE]),
     ("compose", DOCKER, &[tools::COMPOSE]),
     ("chart", PODS, &[tools::KUBERNETES, tools::AGE]),
@@ -104,6 +106,9 @@ pub(crate) fn run(args: &[OsString]) -> anyhow::Result<bool> {
             )));
             test.env("STRONGROOM_TOOLS", tools::folder()?);
             test.env("STRONGROOM_XTASK", std::env::current_exe()?);
+            if *name == "debian-upgrade" {
+                test.env(upgrade::VARIABLE, upgrade::build()?);
+            }
             steps::run(test)
         });
     }

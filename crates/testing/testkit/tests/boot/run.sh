@@ -78,7 +78,7 @@ prepare_host() {
     cp cluster/tls/ca.pem $gateway/
     cp cluster/tls/node-1.pem $gateway/s3.pem
     cp cluster/tls/node-1-key.pem $gateway/s3-key.pem
-    sed -i "s/^nodes = .*/nodes = [\"$HOST:$port\"]/" $gateway/strongroom-s3.toml
+    sed "s/^nodes = .*/nodes = [\"$HOST:$port\"]/" root/usr/share/doc/strongroom/strongroom-s3.toml >$gateway/strongroom-s3.toml
     inside sh -c 'chown :strongroom-s3 /etc/strongroom-s3/* && chmod 0640 /etc/strongroom-s3/*'
     inside install -d -o strongroom-s3 -g strongroom-s3 -m 0700 /var/lib/strongroom-s3
     inside runuser -u strongroom-s3 -- strongroom s3 init --config /etc/strongroom-s3/strongroom-s3.toml

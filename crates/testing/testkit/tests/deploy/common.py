@@ -28,6 +28,7 @@ TOOLS = Path(os.environ["STRONGROOM_TOOLS"])
 PROGRAM = DIST / "image/usr/bin/strongroom"
 # Tests that run at the same time need different names, because each removes its control groups at its end.
 CGROUP = os.environ.get("TEST_CGROUP", "strongroom-test")
+LATEST_RELEASE = re.search(r'const LATEST: &str = "(\w+)"', (ROOT / "crates/testing/xtask/src/upgrade.rs").read_text())[1]
 BEGAN = time.monotonic()
 
 
@@ -90,7 +91,7 @@ def isolate(prepare=lambda: None):
         tools = [DIST / "image/usr/bin"] + [TOOLS / it / "bin" for it in ("kube-apiserver", "docker-compose", "age", "prometheus/usr")]
         path = ":".join(map(str, tools + ["/usr/sbin", "/usr/bin", os.environ["PATH"]]))
         environment = {"PATH": path, "HOME": work, "STRONGROOM_TOOLS": str(TOOLS), "STRONGROOM_ISOLATED": "1"}
-        environment |= {name: os.environ[name] for name in ("STRONGROOM_XTASK", "CARGO_MANIFEST_DIR", "TEST_PROGRAM", "TEST_CGROUP") if name in os.environ}
+        environment |= {name: os.environ[name] for name in ("STRONGROOM_XTASK", "CARGO_MANIFEST_DIR", "TEST_PROGRAM", "TEST_CGROUP", "STRONGROOM_EARLIER_PROGRAM") if name in os.environ}
         # The shell is process 1, and collects orphans.
         unshare = "unshare --net --mount --pid --uts --kill-child --mount-proc bash -c".split() + ['"$@"; exit $?', "-"]
         code = subprocess.run(unshare + [sys.executable, "-B", os.path.abspath(sys.argv[0])], cwd=work, env=environment).returncode

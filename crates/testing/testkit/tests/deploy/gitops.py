@@ -1,11 +1,10 @@
 """Upgrades of the chart that go wrong, an upgrade from the latest release's chart, and a release that only `helm template` manages."""
 
 import json
-import re
 import sys
 from pathlib import Path
 
-from common import DIST, ROOT, TOOLS, blocks, isolate, python_packages, say, sh, until
+from common import DIST, LATEST_RELEASE, ROOT, TOOLS, blocks, isolate, python_packages, say, sh, until
 from helm_release import ONE_MACHINE, has_members, hook_logs, kept, kubectl, notes, pods, service, start_kubernetes, strongroom, with_holders
 
 isolate(lambda: python_packages("yaml", "pyyaml"))
@@ -14,7 +13,6 @@ import chart_values  # noqa: E402
 
 CHART = next(DIST.glob("strongroom-*.tgz"))
 VERSION = CHART.stem.removeprefix("strongroom-")
-LATEST_RELEASE = re.search(r'const LATEST: &str = "(\w+)"', (ROOT / "crates/testing/xtask/src/upgrade.rs").read_text())[1]
 FETCH_CA, GROW = blocks("kubernetes.md", "sh")
 [STOP_ALL_PODS] = blocks("upgrades.md", "sh")
 UPGRADE = f"helm upgrade strongroom {CHART} --reuse-values"

@@ -24,7 +24,7 @@ assert "GLIBC_2.28" in (needs := sh(f"rpm --query --package --requires {DIST}/*.
 # The RPM changes only overlays of this machine's folders. Its database knows none of the machine's packages.
 sh("for it in etc usr; do mkdir /run/$it /run/$it-work; mount -t overlay none -o lowerdir=/$it,upperdir=/run/$it,workdir=/run/$it-work /$it; done")
 sh(f"rpm --install --nodeps {DIST}/*.rpm; echo '# mine' >>/etc/strongroom/strongroom.toml; rpm --reinstall --nodeps {DIST}/*.rpm")
-assert sh("stat -c '%G %a' /etc/strongroom/strongroom.toml; tail -1 /etc/strongroom/strongroom.toml") == "strongroom 640\n# mine\n"
+assert sh("stat -c '%G %a' /etc/strongroom; cat /etc/strongroom/strongroom.toml") == "strongroom 750\n# mine\n"
 
 OLD = next(TOOLS.glob("portable-gcc/*/sysroot/lib64")).resolve()
 WITH_OLD_GLIBC = f"{OLD}/ld-2.28.so --inhibit-cache --library-path {OLD}"

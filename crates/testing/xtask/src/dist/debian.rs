@@ -71,10 +71,10 @@ pub(super) fn lay_out(shared: &Path, tree: &Path) -> anyhow::Result<()> {
         ("deploy/host/keyscript", "usr/lib/cryptsetup/scripts/strongroom", 0o755),
         ("deploy/host/initramfs-hook", "usr/share/initramfs-tools/hooks/strongroom", 0o755),
         ("deploy/host/needrestart.conf", "etc/needrestart/conf.d/strongroom.conf", 0o644),
-        ("deploy/strongroom.toml", "etc/strongroom/strongroom.toml", 0o640),
-        ("deploy/strongroom-front.toml", "etc/strongroom-front/strongroom-front.toml", 0o640),
+        ("deploy/strongroom.toml", "usr/share/doc/strongroom/strongroom.toml", 0o644),
+        ("deploy/strongroom-front.toml", "usr/share/doc/strongroom/strongroom-front.toml", 0o644),
         ("deploy/strongroom-s3.service", "usr/lib/systemd/system/strongroom-s3.service", 0o644),
-        ("deploy/strongroom-s3.toml", "etc/strongroom-s3/strongroom-s3.toml", 0o640),
+        ("deploy/strongroom-s3.toml", "usr/share/doc/strongroom/strongroom-s3.toml", 0o644),
         ("completions/strongroom.bash", "usr/share/bash-completion/completions/strongroom", 0o644),
         ("completions/_strongroom", "usr/share/zsh/vendor-completions/_strongroom", 0o644),
         (
@@ -108,7 +108,9 @@ pub(super) fn lay_out(shared: &Path, tree: &Path) -> anyhow::Result<()> {
     steps::capture_output(
         Command::new("find").arg(tree).args(["-type", "d", "-exec", "chmod", "755", "{}", "+"]),
     )?;
+    // These stay empty, so that no upgrade can replace the configuration of a service.
     for private in ["etc/strongroom", "etc/strongroom-front", "etc/strongroom-s3"] {
+        fs::create_dir(tree.join(private))?;
         fs::set_permissions(tree.join(private), fs::Permissions::from_mode(0o750))?;
     }
     Ok(())
@@ -136,30 +138,4 @@ fn libraries(out: &Path, program: &Path) -> anyhow::Result<String> {
     let printed = String::from_utf8(output.stdout)?;
     let depends = printed.trim().strip_prefix("shlibs:Depends=");
     depends.map(str::to_owned).context("dpkg-shlibdeps names no packages")
-}
-
-#[cfg(test)]
-mod tests {
-    use std::{fs, os::unix::fs::symlink, process::Command};
-
-    #[test]
-    fn the_package_is_configured_although_a_configuration_file_was_deleted() {
-        let root = tempfile::tempdir().unwrap();
-        let (root, programs) = (root.path(), root.path().join("bin"));
-        fs::create_dir_all(root.join("etc/strongroom-front")).unwrap();
-        fs::create_dir(&programs).unwrap();
-        // Nothing of this machine is changed. Like the real one, `chgrp` fails for a missing file.
-        for name in ["getent", "systemctl"] {
-            symlink("/bin/true", programs.join(name)).unwrap();
-        }
-        let script = format!(
-            "chgrp() {{ /bin/ls -d \"$2\"; }}; . '{}'",
-            crate::root().join("deploy/debian/postinst").display()
-        );
-        let mut postinst = Command::new("/bin/sh");
-        postinst.args(["-c", &script, "postinst", "configure"]);
-        let done = postinst.env("PATH", programs).env("DPKG_ROOT", root).output().unwrap();
-        assert!(done.status.success(), "{done:?}");
-        assert!(String::from_utf8_lossy(&done.stdout).contains("etc/strongroom-front\n"));
-    }
 }

@@ -1,6 +1,7 @@
 //! `strongroom join --install`: sets up the package's service for a first, added or replacing node.
 //!
-//! It only adds files. The one exception is the package's sample configuration, if nobody has edited it.
+//! It only adds files. The one exception is the example configuration that an earlier package has
+//! left, if nobody has edited it.
 
 use std::{
     collections::BTreeMap,
@@ -14,7 +15,9 @@ use std::{
 };
 
 use anyhow::{Context as _, bail, ensure};
+use data_encoding::HEXLOWER;
 use serde_json::json;
+use sha2::{Digest as _, Sha256};
 use strongroom_client::NodeId;
 use toml::{Table, Value};
 use zeroize::Zeroizing;
@@ -40,8 +43,10 @@ use crate::{
     output::{Output, printable},
 };
 
-/// The configuration that the package installs.
-const SAMPLE_CONFIG: &str = include_str!("../../../../../../deploy/strongroom.toml");
+/// The SHA-256 of the example that the package of 0.12.0 installed as the configuration. An upgrade
+/// leaves that file alone, whatever its content.
+const EXAMPLE_CONFIG_SHA256: &str =
+    "596fc4917a5d484592c05fb7cc687a213fc3a5928dc762473273bf0c51039fdd";
 /// The drop-in that gives the service the key of its unsealer.
 const CREDENTIAL_DROP_IN: &str = "etc/systemd/system/strongroom.service.d/unsealer.conf";
 /// How long a started node may take to answer.
@@ -230,13 +235,15 @@ impl Machine {
     /// configuration or the data of another.
     fn has_node(config: &Table) -> anyhow::Result<bool> {
         let path = absolute(CONFIG_PATH);
-        if path.exists() && fs::read(&path)? != SAMPLE_CONFIG.as_bytes() {
+        if path.exists()
+            && HEXLOWER.encode(&Sha256::digest(fs::read(&path)?)) != EXAMPLE_CONFIG_SHA256
+        {
             let present: Table =
                 fs::read_to_string(&path).unwrap_or_default().parse().unwrap_or_default();
             let is_same = |key| setting(&present, key) == setting(config, key);
             ensure!(
                 is_same("cluster.id") && is_same("node.id"),
-                "{} was edited, or is that of another node, so nothing was changed. If that node is no \
+                "{} is not the configuration of this node, so nothing was changed. If its node is no \
                  member any more, stop it, and move this file and /var/lib/strongroom away",
                 path.display()
             );
