@@ -13,6 +13,7 @@ use crate::{
     directory::{DirectoryLocation, PendingFile, StoreOwner},
     error::StorageLocationError,
     head::{BackupHead, ListedFile},
+    transport::RetryLimits,
 };
 
 /// Maximum number of files in a listing: one log segment per second for a hundred days.
@@ -110,7 +111,16 @@ impl StorageLocation {
         url: &BucketUrl,
         settings: &ObjectStoreSettings,
     ) -> Result<Self, ObjectStoreConfigError> {
-        Ok(Self(LocationBackend::Bucket(Box::new(BucketLocation::new(url, settings)?))))
+        Self::bucket_with_limits(url, settings, RetryLimits::STORAGE_LOCATION)
+    }
+
+    /// Returns a location in a bucket that has its own timeout and number of retries.
+    pub fn bucket_with_limits(
+        url: &BucketUrl,
+        settings: &ObjectStoreSettings,
+        limits: RetryLimits,
+    ) -> Result<Self, ObjectStoreConfigError> {
+        Ok(Self(LocationBackend::Bucket(Box::new(BucketLocation::new(url, settings, limits)?))))
     }
 
     /// Returns the location of a folder below this one.

@@ -10,11 +10,12 @@
 use std::sync::Arc;
 
 use futures::{StreamExt as _, TryStreamExt as _};
+use http::StatusCode;
 use object_store::{
-    GetOptions, GetRange, MultipartUpload, ObjectStore as _, ObjectStoreExt as _, PutMode,
-    PutPayload,
+    ClientOptions, GetOptions, GetRange, MultipartUpload, ObjectStore as _, ObjectStoreExt as _,
+    PutMode, PutPayload,
     aws::{AmazonS3, AmazonS3Builder, AwsCredential, Checksum},
-    client::StaticCredentialProvider,
+    client::{HttpConnector as _, StaticCredentialProvider},
     list::{PaginatedListOptions, PaginatedListStore as _},
     path::Path,
 };
@@ -24,10 +25,11 @@ use tokio::runtime::Handle;
 use crate::{
     access::{BucketUrl, ObjectStoreConfigError, ObjectStoreSettings},
     archive::{FILES_MAX, FileChunks, LocationListing},
-    error::{StorageLocationError, format_error_chain},
+    error::{StorageLocationError, is_unsupported_feature, response_status},
     head::ListedFile,
-    http::{SingleServerClient, retry_config},
+    http::SingleServerClient,
     probe,
+    transport::{CheckedConnector, RetryLimits},
     versions::ObjectVersionLister,
 };
 
@@ -54,6 +56,7 @@ impl BucketLocation {
     pub(crate) fn new(
         url: &BucketUrl,
         settings: &ObjectStoreSettings,
+        limits: RetryLimits,
     ) -> Result<Self, ObjectStoreConfigError> {
         settings.check()?;
         let keys = &settings.credentials;
@@ -63,7 +66,10 @@ impl BucketLocation {
             token: keys.session_token.as_ref().map(|token| token.to_string()),
         };
         let credentials = Arc::new(StaticCredentialProvider::new(credential));
-        let http_client = SingleServerClient::new(settings)?;
+        let connector = CheckedConnector(SingleServerClient::new(settings, limits.read_timeout)?);
+        let http_client = connector
+            .connect(&ClientOptions::new())
+            .map_err(|_| ObjectStoreConfigError::Endpoint)?;
         let endpoint = settings.endpoint()?.to_string();
         let builder = AmazonS3Builder::new()
             .with_endpoint(endpoint.trim_end_matches('/'))
@@ -72,14 +78,15 @@ impl BucketLocation {
             .with_allow_http(settings.allow_http)
             .with_disable_bulk_delete(true)
             .with_credentials(credentials)
-            .with_http_connector(http_client.clone())
-            .with_retry(retry_config());
+            .with_http_connector(connector)
+            .with_retry(limits.retry_config());
         let build = |builder: AmazonS3Builder| {
             builder.build().map_err(|_| ObjectStoreConfigError::Endpoint)
         };
         Ok(Self {
             version_lister: Arc::new(ObjectVersionLister::new(
                 http_client,
+                limits,
                 format!("{endpoint}{}", url.bucket),
                 settings.region()?,
             )),
@@ -97,7 +104,7 @@ impl BucketLocation {
     }
 
     /// Writes a whole object in one request. Retries without checksum and condition if the object
-    /// store rejects the request as invalid.
+    /// store lacks either.
     pub(crate) async fn write(
         &self,
         name: &str,
@@ -107,21 +114,24 @@ impl BucketLocation {
         let (path, content) = (self.object_path(name)?, PutPayload::from(content));
         let mode =
             if overwrite == OverwritePolicy::Refuse { PutMode::Create } else { PutMode::Overwrite };
-        let written = match self
-            .client_with_checksums
-            .put_opts(&path, content.clone(), mode.into())
-            .await
-        {
-            // The object store supports no checksums or no conditional writes, so try without both.
-            Err(first_error) if format_error_chain(&first_error).contains("400 Bad Request") => {
-                if overwrite == OverwritePolicy::Refuse && self.exists(name).await.unwrap_or(false)
-                {
-                    return Err(StorageLocationError::Exists { name: name.to_owned() });
+        let written =
+            match self.client_with_checksums.put_opts(&path, content.clone(), mode.into()).await {
+                // The object store supports no checksums or no conditional writes, so try without both.
+                Err(first_error) if is_unsupported_feature(&first_error) => {
+                    if overwrite == OverwritePolicy::Refuse {
+                        match self.exists(name).await {
+                            Ok(true) => {
+                                return Err(StorageLocationError::Exists { name: name.to_owned() });
+                            }
+                            // The access key of a feed may be allowed only to write.
+                            Ok(false) | Err(StorageLocationError::Refused(_)) => {}
+                            Err(error) => return Err(error),
+                        }
+                    }
+                    self.client_without_checksums.put(&path, content).await.map_err(|_| first_error)
                 }
-                self.client_without_checksums.put(&path, content).await.map_err(|_| first_error)
-            }
-            written => written,
-        };
+                written => written,
+            };
         written.map(drop).map_err(|error| StorageLocationError::from_object_store(name, &error))
     }
 
@@ -141,7 +151,7 @@ impl BucketLocation {
             self.client_with_checksums.put_opts(&path, content.into(), PutMode::Create.into());
         match again.await {
             Err(object_store::Error::AlreadyExists { .. }) => Ok(true),
-            Err(error) if !format_error_chain(&error).contains("400 Bad Request") => {
+            Err(error) if !is_unsupported_feature(&error) => {
                 Err(StorageLocationError::from_object_store(name, &error))
             }
             _ => Ok(false),
@@ -173,7 +183,7 @@ impl BucketLocation {
             // A response to HEAD has no body, so a listing also gives a better error message.
             Err(error)
                 if is_permission_denied(&error)
-                    || format_error_chain(&error).contains("400 Bad Request") =>
+                    || response_status(&error) == Some(StatusCode::BAD_REQUEST) =>
             {
                 self.is_listed(name).await
             }
@@ -186,7 +196,13 @@ impl BucketLocation {
         let path = self.object_path(name)?;
         let options = PaginatedListOptions { max_keys: Some(1), ..<_>::default() };
         let page = self.client_without_checksums.list_paginated(Some(path.as_ref()), options).await;
-        let page = page.map_err(|error| StorageLocationError::from_listing(&error))?;
+        let page = page.map_err(|error| {
+            if is_permission_denied(&error) {
+                StorageLocationError::from_object_store(name, &error)
+            } else {
+                StorageLocationError::from_failure(&error)
+            }
+        })?;
         Ok(page.result.objects.iter().any(|object| object.location == path))
     }
 
@@ -238,7 +254,7 @@ impl BucketLocation {
             };
             let prefix = Some(folder.as_str()).filter(|folder| !folder.is_empty());
             let page = self.client_without_checksums.list_paginated(prefix, options).await;
-            let page = page.map_err(|error| StorageLocationError::from_listing(&error))?;
+            let page = page.map_err(|error| StorageLocationError::from_failure(&error))?;
             let folders = page.result.common_prefixes.iter().filter_map(Path::filename);
             listing.folders.extend(folders.map(str::to_owned));
             listing.files.extend(page.result.objects.into_iter().filter_map(|object| {
@@ -249,7 +265,7 @@ impl BucketLocation {
             if listing.files.len() + listing.folders.len() > FILES_MAX {
                 return Err(StorageLocationError::TooMany { max: FILES_MAX });
             }
-            page_token = page.page_token;
+            page_token = page.page_token.filter(|token| !token.is_empty());
             if page_token.is_none() {
                 return Ok(listing);
             }
@@ -339,9 +355,7 @@ impl ObjectUpload {
         } else {
             let [with_checksums, without] = self.stores.clone();
             match self.start_with_first_part(&with_checksums, part.clone()).await {
-                Err(first_error)
-                    if format_error_chain(&first_error).contains("400 Bad Request") =>
-                {
+                Err(first_error) if is_unsupported_feature(&first_error) => {
                     self.abort().await;
                     self.start_with_first_part(&without, part).await.map_err(|_| first_error)
                 }

@@ -1,8 +1,12 @@
 //! Errors of storage locations, and how an object store's errors are shown to users.
 
-use std::{error::Error, io, path::PathBuf};
+use std::{error::Error, io, iter, path::PathBuf};
 
+use http::StatusCode;
+use object_store::RetryError;
 use strongroom_backup_format::BackupDamage;
+
+use crate::transport::UnusableResponse;
 
 /// Maximum number of characters of an error's cause that are shown.
 const CAUSE_CHARS_MAX: usize = 300;
@@ -66,10 +70,12 @@ impl StorageLocationError {
         }
     }
 
-    /// Converts an S3 client's error about a listing. A store lists a missing folder as empty, so a
-    /// 404 is a failure, for example of a proxy, and must not look like a folder without files.
-    pub(crate) fn from_listing(error: &object_store::Error) -> Self {
-        Self::Store(to_user_message(&format_error_chain(error)))
+    /// Converts the failure of a request, whatever its status. Use this for listings: a store lists a
+    /// missing folder as empty, so a 404 must not look like a folder without files.
+    pub(crate) fn from_failure(error: &(dyn Error + 'static)) -> Self {
+        // The library's own text begins with so many details that our reason would be cut off.
+        let reason = find_cause::<UnusableResponse>(error).map(ToString::to_string);
+        Self::Store(to_user_message(&reason.unwrap_or_else(|| format_error_chain(error))))
     }
 
     /// Converts an S3 client's error about the object `name` into an error that users can act on.
@@ -99,9 +105,36 @@ impl StorageLocationError {
             Store::PermissionDenied { .. } | Store::Unauthenticated { .. } => {
                 Self::Refused(to_user_message(&format_error_chain(error)))
             }
-            error => Self::Store(to_user_message(&format_error_chain(error))),
+            error => Self::from_failure(error),
         }
     }
+}
+
+/// Returns the HTTP status with which an object store finally refused a request, or `None` if no
+/// usable response arrived.
+#[must_use]
+pub fn response_status(error: &object_store::Error) -> Option<StatusCode> {
+    find_cause::<RetryError>(error)?.status()
+}
+
+/// Returns whether an object store refused a request because it lacks a feature that the request
+/// uses, such as checksums or conditions.
+pub(crate) fn is_unsupported_feature(error: &object_store::Error) -> bool {
+    let Some(refusal) = find_cause::<RetryError>(error) else { return false };
+    match (refusal.status(), refusal.body().and_then(s3_error_code)) {
+        (Some(StatusCode::NOT_IMPLEMENTED), _) => true,
+        (Some(StatusCode::BAD_REQUEST), Some(code)) => {
+            matches!(code, "BadRequest" | "InvalidArgument" | "InvalidRequest" | "NotImplemented")
+                || code.contains("Unsupported")
+                || code.contains("NotSupported")
+        }
+        _ => false,
+    }
+}
+
+/// Returns the first error of type `T` among an error and its causes.
+fn find_cause<'a, T: Error + 'static>(error: &'a (dyn Error + 'static)) -> Option<&'a T> {
+    iter::successors(Some(error), |error| (*error).source()).find_map(|cause| cause.downcast_ref())
 }
 
 /// Formats an error and its causes as one line.
@@ -120,7 +153,7 @@ pub(crate) fn format_error_chain(error: &dyn Error) -> String {
 }
 
 /// Extracts the error code from an S3-compatible object store's response.
-fn s3_error_code(text: &str) -> Option<&str> {
+pub(crate) fn s3_error_code(text: &str) -> Option<&str> {
     let (_, rest) = text.split_once("<Code>")?;
     let (code, _) = rest.split_once("</Code>")?;
     code.chars().all(|c| c.is_ascii_alphanumeric()).then_some(code)

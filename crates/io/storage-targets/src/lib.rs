@@ -9,6 +9,7 @@
 //! | [`BackupHead`] | what the beginning of a file says about the backup in it |
 //! | [`SegmentFolder`] | the copied Raft log next to the backups |
 //! | [`AuditLogArchive`] | the archive of an audit log |
+//! | [`CheckedConnector`], [`RetryLimits`] | the checks of an object store's responses and the retries, also for the S3 gateway |
 //! | [`name`] | names of new backups |
 //!
 //! A backup appears under its name only when it is complete, and never replaces another. It counts
@@ -31,6 +32,7 @@ mod http;
 pub mod name;
 mod probe;
 mod segments;
+mod transport;
 mod versions;
 
 pub use access::{
@@ -41,6 +43,7 @@ pub use archive::{FileChunks, PutBackupError, StorageLocation, UnconfirmedBackup
 pub use audit_log::{AuditArchiveError, AuditLogArchive, VerifiedAuditArchive};
 pub use check::{BackupStreamVerifier, VerifiedBackup};
 pub use directory::StoreOwner;
-pub use error::StorageLocationError;
+pub use error::{StorageLocationError, response_status};
 pub use head::{BackupHead, ListedFile};
 pub use segments::{SegmentError, SegmentFile, SegmentFolder, SegmentList};
+pub use transport::{CheckedConnector, RetryLimits};

@@ -3,12 +3,12 @@
 //!
 //! The `object_store` crate can read a version, but lacks `ListObjectVersions`.
 
-use std::{collections::BTreeMap, sync::Mutex, time::Instant};
+use std::{collections::BTreeMap, sync::Mutex};
 
 use http::{Request, StatusCode};
 use object_store::{
     aws::{AwsAuthorizer, AwsCredential},
-    client::{HttpErrorKind, HttpRequestBody, HttpService as _},
+    client::{HttpClient, HttpRequestBody},
 };
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
@@ -16,8 +16,8 @@ use serde::Deserialize;
 use crate::{
     ListedFile, StorageLocationError,
     archive::FILES_MAX,
-    error::{format_error_chain, to_user_message},
-    http::{ListingEndedEarlyError, SingleServerClient, is_whole_page, retry_config},
+    error::to_user_message,
+    transport::{RetryLimits, is_transient_status, reports_no_versions},
 };
 
 /// The characters that must be percent-encoded in a signed query.
@@ -25,7 +25,8 @@ const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b
 
 /// Finds the deleted objects of one versioned bucket, and remembers which version of each to read.
 pub(crate) struct ObjectVersionLister {
-    http_client: SingleServerClient,
+    http_client: HttpClient,
+    limits: RetryLimits,
     /// The object store's endpoint followed by the bucket's name, to which `ListObjectVersions` is
     /// sent.
     bucket_url: String,
@@ -64,9 +65,15 @@ struct ObjectVersion {
 }
 
 impl ObjectVersionLister {
-    pub(crate) fn new(http_client: SingleServerClient, bucket_url: String, region: &str) -> Self {
+    pub(crate) fn new(
+        http_client: HttpClient,
+        limits: RetryLimits,
+        bucket_url: String,
+        region: &str,
+    ) -> Self {
         Self {
             http_client,
+            limits,
             bucket_url,
             region: region.to_owned(),
             hidden_versions: Mutex::default(),
@@ -118,8 +125,7 @@ impl ObjectVersionLister {
         Err(StorageLocationError::TooMany { max: FILES_MAX })
     }
 
-    /// Requests the page that follows `previous`, and retries as `object_store` does with the other
-    /// requests.
+    /// Requests the page that follows `previous`.
     async fn fetch_next_page(
         &self,
         credential: &AwsCredential,
@@ -136,69 +142,28 @@ impl ObjectVersionLister {
                 url += &format!("&{name}={}", utf8_percent_encode(value, RESERVED));
             }
         }
-        let (retry, began) = (retry_config(), Instant::now());
-        let mut pause = retry.backoff.init_backoff;
-        loop {
-            match self.request_page(credential, &url).await? {
-                Err(_) if began.elapsed() < retry.retry_timeout => tokio::time::sleep(pause).await,
-                outcome => return outcome,
-            }
-            pause = pause.mul_f64(retry.backoff.base).min(retry.backoff.max_backoff);
-        }
-    }
-
-    /// Sends one signed `ListObjectVersions` request. A retry may mend the inner error, but not the
-    /// outer one.
-    async fn request_page(
-        &self,
-        credential: &AwsCredential,
-        url: &str,
-    ) -> Result<Result<VersionsPage, StorageLocationError>, StorageLocationError> {
         let mut request =
             Request::get(url).body(HttpRequestBody::empty()).map_err(to_location_error)?;
         let signer = AwsAuthorizer::new(credential, "s3", &self.region);
         signer.try_authorize(&mut request, None).map_err(to_location_error)?;
 
-        let response = async {
-            let (response, body) = self.http_client.call(request).await?.into_parts();
-            body.bytes().await.map(|body| (response.status, body))
-        };
-        let (status, body) = match response.await {
-            Err(error) if error.kind() == HttpErrorKind::Unknown => {
-                return Err(to_location_error(error));
-            }
-            Err(error) => return Ok(Err(to_location_error(error))),
-            Ok(response) => response,
-        };
+        let response =
+            self.limits.send(&self.http_client, request).await.map_err(to_location_error)?;
+        let status = response.status();
+        let body = response.into_body().bytes().await.map_err(to_location_error)?;
         let text = String::from_utf8_lossy(&body);
         let message = || to_user_message(&format!("{status}: {text}"));
-        Ok(match status {
-            // An object store without versioning has no delete markers. Some list the objects instead.
-            _ if text.contains("<Code>NotImplemented</Code>") => Ok(VersionsPage::default()),
-            StatusCode::OK if text.contains("<ListBucketResult") && !text.contains("<Version>") => {
-                Ok(VersionsPage::default())
-            }
-            StatusCode::OK
-                if ["ListVersionsResult", "ListBucketResult"]
-                    .iter()
-                    .any(|root| is_whole_page(&text, root, "NextKeyMarker")) =>
-            {
-                quick_xml::de::from_str(&text).map_err(to_location_error)
-            }
-            StatusCode::OK => Err(to_location_error(ListingEndedEarlyError)),
-            StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS => {
-                Err(StorageLocationError::Store(message()))
-            }
-            _ if status.is_server_error() || text.contains("<Code>RequestTimeout</Code>") => {
-                Err(StorageLocationError::Store(message()))
-            }
-            _ => return Err(StorageLocationError::Refused(message())),
-        })
+        match status {
+            // An object store without versioning has no delete markers.
+            _ if reports_no_versions(&text) => Ok(VersionsPage::default()),
+            StatusCode::OK => quick_xml::de::from_str(&text).map_err(to_location_error),
+            _ if is_transient_status(status) => Err(StorageLocationError::Store(message())),
+            _ => Err(StorageLocationError::Refused(message())),
+        }
     }
 }
 
-/// Converts a failure of a `ListObjectVersions` request into a storage location's error with a
-/// message for users.
-fn to_location_error(error: impl std::error::Error) -> StorageLocationError {
-    StorageLocationError::Store(to_user_message(&format_error_chain(&error)))
+/// Converts a failure of a `ListObjectVersions` request into a storage location's error.
+fn to_location_error(error: impl std::error::Error + 'static) -> StorageLocationError {
+    StorageLocationError::from_failure(&error)
 }

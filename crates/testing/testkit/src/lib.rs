@@ -76,7 +76,7 @@ pub use in_process::{InProcessServer, StopNodeFn};
 pub use monitor::{RaftView, ScrapedMetrics, SealView, Status};
 pub use namespaces::NetworkNamespaces;
 pub use node::Node;
-pub use object_store::{FakeObjectStore, ObjectStoreFault};
+pub use object_store::{FakeObjectStore, ObjectStoreFault, StoreRequest, WrongAnswer};
 pub use peer::PeerCaller;
 pub use pki::{TestIdentity, TestPki};
 pub use ports::free_address;

@@ -4,6 +4,8 @@
 //! It accepts one access key id, and checks neither the signature nor the secret key. The names of
 //! objects begin with their bucket.
 
+mod wrong_answers;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     convert::Infallible,
@@ -24,6 +26,9 @@ use hyper::{
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use tokio::{net::TcpListener, task::JoinHandle};
+
+use self::wrong_answers::PlannedWrongAnswers;
+pub use self::wrong_answers::{StoreRequest, WrongAnswer};
 
 /// A fault that the fake object store can simulate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +57,8 @@ pub enum ObjectStoreFault {
     KeepsObjects,
     /// The store refuses every part of a multipart upload.
     RefusesParts,
+    /// The store refuses every write that has a checksum.
+    RefusesChecksums,
     /// Writes block while this fault is set.
     HoldsWrites,
     /// Each write takes [`FakeObjectStore::SLOW_WRITE`].
@@ -68,7 +75,12 @@ struct FakeStoreState {
     sent_bytes: u64,
     /// Objects that are listed, but can't be read.
     cold: BTreeSet<String>,
+    /// Objects that are dated decades before all others.
+    aged: BTreeSet<String>,
+    deletions: u64,
+    writes_without_checksum: u64,
     mishap: Option<ObjectStoreFault>,
+    wrong_answers: Option<PlannedWrongAnswers>,
 }
 
 /// An in-memory S3-compatible server for tests. It stops when this value is dropped.
@@ -143,6 +155,24 @@ impl FakeObjectStore {
         self.content.lock().sent_bytes
     }
 
+    /// Returns the number of objects that requests have deleted.
+    #[must_use]
+    pub fn deletions(&self) -> u64 {
+        self.content.lock().deletions
+    }
+
+    /// Returns the number of objects and parts that were sent without a checksum.
+    #[must_use]
+    pub fn writes_without_checksum(&self) -> u64 {
+        self.content.lock().writes_without_checksum
+    }
+
+    /// Makes all objects look decades old, until they are written again.
+    pub fn age_objects(&self) {
+        let mut content = self.content.lock();
+        content.aged = content.objects.keys().cloned().collect();
+    }
+
     /// Moves exactly these objects to cold storage, where they are listed but can't be read.
     pub fn freeze(&self, names: impl IntoIterator<Item = String>) {
         self.content.lock().cold = names.into_iter().collect();
@@ -170,6 +200,11 @@ async fn serve(listener: TcpListener, content: Arc<Mutex<FakeStoreState>>) {
                 let (parts, body) = request.into_parts();
                 let body = body.collect().await.map(http_body_util::Collected::to_bytes);
                 let asked = FakeStoreRequest::new(&parts, body.unwrap_or_default());
+                let wrong_answer =
+                    content.lock().wrong_answers.as_mut().and_then(|plan| plan.answer_to(&asked));
+                if let Some(answer) = wrong_answer {
+                    return Ok(answer.respond().await);
+                }
                 if asked.method == Method::PUT
                     && content.lock().mishap == Some(ObjectStoreFault::Slow)
                 {
@@ -193,6 +228,7 @@ type FakeStoreResponse = Response<Full<Bytes>>;
 /// The HTTP status and S3 error code of a refused request.
 type FakeStoreError = (StatusCode, &'static str);
 
+const LONG_AGO: &str = "Sat, 01 Jan 2000 08:00:00 GMT";
 const NO_SUCH_UPLOAD: FakeStoreError = (StatusCode::NOT_FOUND, "NoSuchUpload");
 const NOT_IMPLEMENTED: FakeStoreError = (StatusCode::NOT_IMPLEMENTED, "NotImplemented");
 
@@ -206,6 +242,7 @@ struct FakeStoreRequest {
     conditional: bool,
     if_match: Option<String>,
     known: bool,
+    has_checksum: bool,
     body: Bytes,
 }
 
@@ -238,6 +275,7 @@ impl FakeStoreRequest {
                 .map(str::to_owned),
             conditional: header(IF_NONE_MATCH).or_else(|| header(IF_MATCH)).is_some(),
             known: header(AUTHORIZATION).is_some_and(|text| text.contains(&credential)),
+            has_checksum: parts.headers.contains_key("x-amz-checksum-sha256"),
             body,
         }
     }
@@ -249,6 +287,8 @@ fn handle_request(
     asked: &FakeStoreRequest,
 ) -> Result<FakeStoreResponse, FakeStoreError> {
     content.requests += 1;
+    content.writes_without_checksum +=
+        u64::from(asked.method == Method::PUT && !asked.has_checksum);
     let upload = asked.query.get("uploadId");
     match (content.mishap, &asked.method, upload) {
         (Some(ObjectStoreFault::Busy), ..) => {
@@ -263,6 +303,9 @@ fn handle_request(
         }
         (Some(ObjectStoreFault::Unconditional), ..) if asked.conditional => {
             return Err(NOT_IMPLEMENTED);
+        }
+        (Some(ObjectStoreFault::RefusesChecksums), ..) if asked.has_checksum => {
+            return Err((StatusCode::BAD_REQUEST, "InvalidArgument"));
         }
         (Some(ObjectStoreFault::Conflicts), &Method::PUT, _) => {
             content.mishap = None;
@@ -306,6 +349,7 @@ fn handle_request(
             Err((StatusCode::PRECONDITION_FAILED, "PreconditionFailed"))
         }
         (&Method::PUT, None) => {
+            content.aged.remove(&asked.name);
             content.objects.insert(asked.name.clone(), asked.body.clone());
             Ok(tagged(&asked.body))
         }
@@ -315,7 +359,7 @@ fn handle_request(
             Ok(empty())
         }
         (&Method::DELETE, None) => {
-            content.objects.remove(&asked.name);
+            content.deletions += u64::from(content.objects.remove(&asked.name).is_some());
             Ok(empty())
         }
         _ => Err(NOT_IMPLEMENTED),
@@ -363,7 +407,8 @@ fn read(
     let mut answer = Response::new(Full::from(object.slice(from..to)));
     let headers = answer.headers_mut();
     headers.insert(ETAG, tag(object).parse().expect("digits are a header's text"));
-    let time = "Sun, 20 Dec 2026 08:00:00 GMT";
+    let time =
+        if content.aged.contains(&asked.name) { LONG_AGO } else { "Sun, 20 Dec 2026 08:00:00 GMT" };
     headers.insert(LAST_MODIFIED, time.parse().expect("constant"));
     if asked.range.is_some() {
         let range = format!("bytes {from}-{}/{}", to - 1, object.len());

@@ -12,14 +12,12 @@ use object_store::{
 };
 use s3s::{S3Error, S3Result, s3_error};
 
-use super::Class;
+use super::{Class, remote::RETRY_LIMITS};
 use crate::{errors, records::Time};
 
 /// The lifetime of a presigned URL. It is used immediately, but the object store's clock can be
 /// ahead.
 const URL_LIFETIME: Duration = Duration::from_mins(15);
-/// The delays before each retry of a failed request.
-const RETRY_DELAYS_MS: [u64; 3] = [100, 400, 1600];
 
 /// Sends the S3 requests for cold storage to the object store behind the gateway: reading a file's
 /// class and restore state, and `RestoreObject`.
@@ -149,8 +147,7 @@ impl ColdStorageClient {
         }
     }
 
-    /// Sends a presigned request to the object store, and retries after connection failures and
-    /// server errors.
+    /// Sends a presigned request to the object store, with the same retries as any other.
     async fn send_presigned(
         &self,
         method: Method,
@@ -167,13 +164,7 @@ impl ColdStorageClient {
             .uri(url.as_str())
             .header(CONTENT_TYPE, "application/xml");
         let request = request.body(xml.to_owned().into()).map_err(errors::store_failure)?;
-        for pause in RETRY_DELAYS_MS {
-            match self.http_client.execute(request.clone()).await {
-                Ok(response) if !response.status().is_server_error() => return Ok(response),
-                _ => tokio::time::sleep(Duration::from_millis(pause)).await,
-            }
-        }
-        self.http_client.execute(request).await.map_err(errors::store_failure)
+        RETRY_LIMITS.send(&self.http_client, request).await.map_err(errors::store_failure)
     }
 }
 

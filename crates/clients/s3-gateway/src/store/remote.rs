@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context as _, bail, ensure};
 use object_store::{
-    Certificate, ClientConfigKey, ClientOptions, ObjectStore, RetryConfig,
+    Certificate, ClientConfigKey, ClientOptions, ObjectStore,
     aws::{AmazonS3Builder, AmazonS3ConfigKey as S3},
     azure::{AzureConfigKey as Azure, MicrosoftAzureBuilder},
     client::{HttpClient, HttpConnector, ReqwestConnector},
@@ -12,6 +12,7 @@ use object_store::{
     list::PaginatedListStore,
 };
 use strongroom_files::{pem, read};
+use strongroom_storage_targets::{CheckedConnector, RetryLimits};
 
 use super::{BackingStore, ColdStorageClient, StoreBackend};
 use crate::{config::StoreConfig, gateway::FILE_BYTES_MAX};
@@ -20,12 +21,13 @@ const INVALID_STORE_URL_MESSAGE: &str =
     "store.url must be s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX";
 /// The maximum length of the prefix in `store.url`. It leaves room for the longest path.
 const PREFIX_BYTES_MAX: usize = 127;
-/// How long the object store may send nothing. There is no overall timeout, because a download
-/// takes as long as its reader does.
-const READ_TIMEOUT: Duration = Duration::from_secs(120);
-/// A request to the object store is retried up to four times, but not after this long. The
-/// gateway's clients retry their requests too.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
+/// There is no overall timeout, because a download takes as long as its reader does. A store that
+/// fails is given up within two seconds, because the gateway's clients retry their requests too.
+pub(super) const RETRY_LIMITS: RetryLimits = RetryLimits {
+    read_timeout: Duration::from_secs(120),
+    retries_max: 4,
+    pause_max: Duration::from_millis(500),
+};
 
 /// Creates an `object_store` builder with the options of `$config`. Unless instance credentials are
 /// allowed, the options must include one of `$credentials`, because the library would otherwise
@@ -33,11 +35,10 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 macro_rules! builder {
     ($builder:ident, $config:ident, $credentials:expr) => {{
         let builder = if $config.instance_credentials { $builder::from_env() } else { $builder::new() };
-        let retry = RetryConfig { max_retries: 4, retry_timeout: RETRY_TIMEOUT, ..RetryConfig::default() };
-        let mut builder = builder.with_client_options(client_options($config)?).with_retry(retry);
-        if let Some(connector) = CustomCaConnector::new($config)? {
-            builder = builder.with_http_connector(connector);
-        }
+        let mut builder = builder
+            .with_client_options(client_options($config)?)
+            .with_retry(RETRY_LIMITS.retry_config())
+            .with_http_connector(StoreConnector::checked($config)?);
         for (name, value) in &$config.options {
             let key = name.parse().with_context(|| format!("store.options.{name}"))?;
             builder = builder.with_config(key, value.trim());
@@ -128,16 +129,14 @@ fn s3_client(config: &StoreConfig) -> anyhow::Result<HttpClient> {
             options = options.with_config(key, value.trim());
         }
     }
-    Ok(match CustomCaConnector::new(config)? {
-        Some(connector) => connector.connect(&options)?,
-        None => ReqwestConnector::default().connect(&options)?,
-    })
+    Ok(StoreConnector::checked(config)?.connect(&options)?)
 }
 
 /// Returns the HTTP options for the gateway's object store: its timeouts, and the CAs in
 /// `store.ca`.
 fn client_options(config: &StoreConfig) -> anyhow::Result<ClientOptions> {
-    let mut options = ClientOptions::new().with_timeout_disabled().with_read_timeout(READ_TIMEOUT);
+    let mut options =
+        ClientOptions::new().with_timeout_disabled().with_read_timeout(RETRY_LIMITS.read_timeout);
     if let Some(path) = &config.ca {
         let error_context = || format!("can't use {} (store.ca)", path.display());
         let file = read::file(path, FILE_BYTES_MAX).with_context(error_context)?;
@@ -149,48 +148,52 @@ fn client_options(config: &StoreConfig) -> anyhow::Result<ClientOptions> {
     Ok(options)
 }
 
-/// An HTTP connector that also accepts a self-signed certificate in `store.ca`, and works without
-/// the system's CAs.
+/// Creates the HTTP clients for the object store.
 #[derive(Debug)]
-struct CustomCaConnector(Vec<u8>);
+enum StoreConnector {
+    /// The library's own connector, for the settings that only it supports.
+    Library,
+    /// Also accepts a self-signed certificate in `store.ca`, and works without the system's CAs.
+    Own { ca: Vec<u8> },
+}
 
-impl CustomCaConnector {
-    /// Creates the connector, or returns `None` if the configuration has settings that only the
-    /// library's own connector supports.
-    fn new(config: &StoreConfig) -> anyhow::Result<Option<Self>> {
+impl StoreConnector {
+    /// Returns the connector for this configuration, whose clients check every response.
+    fn checked(config: &StoreConfig) -> anyhow::Result<CheckedConnector<Self>> {
         let is_http_client_option = |name: &String| {
             let prefixes = ["aws_", "azure_", "google_"];
             let name = prefixes.iter().find_map(|it| name.strip_prefix(it)).unwrap_or(name);
             name.parse().is_ok_and(|key: ClientConfigKey| key != ClientConfigKey::AllowHttp)
         };
         if config.instance_credentials || config.options.keys().any(is_http_client_option) {
-            return Ok(None);
+            return Ok(CheckedConnector(Self::Library));
         }
         let ca = config.ca.as_ref().map(|path| read::file(path, FILE_BYTES_MAX)).transpose()?;
-        Ok(Some(Self(ca.map(|ca| ca.to_vec()).unwrap_or_default())))
+        Ok(CheckedConnector(Self::Own { ca: ca.map(|ca| ca.to_vec()).unwrap_or_default() }))
     }
 
-    fn build_http_client(&self, options: &ClientOptions) -> anyhow::Result<reqwest::Client> {
+    fn build_http_client(ca: &[u8], options: &ClientOptions) -> anyhow::Result<reqwest::Client> {
         let allowed = options.get_config_value(&ClientConfigKey::AllowHttp).unwrap_or_default();
         // These are the values that the library treats as true.
         let allows_http = ["1", "true", "on", "yes", "y"].contains(&&*allowed.to_lowercase());
         let client = reqwest::Client::builder()
             .https_only(!allows_http)
             .connect_timeout(Duration::from_secs(5))
-            .read_timeout(READ_TIMEOUT)
+            .read_timeout(RETRY_LIMITS.read_timeout)
             .user_agent("strongroom")
-            .tls_backend_preconfigured(strongroom_outbound_tls::client_config(&self.0)?);
+            .tls_backend_preconfigured(strongroom_outbound_tls::client_config(ca)?);
         Ok(client.build()?)
     }
 }
 
-impl HttpConnector for CustomCaConnector {
+impl HttpConnector for StoreConnector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
+        let Self::Own { ca } = self else { return ReqwestConnector::default().connect(options) };
         let failed = |error: anyhow::Error| object_store::Error::Generic {
             store: "remote",
             source: error.into(),
         };
-        self.build_http_client(options).map(HttpClient::new).map_err(failed)
+        Self::build_http_client(ca, options).map(HttpClient::new).map_err(failed)
     }
 }
 

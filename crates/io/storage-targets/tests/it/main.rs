@@ -4,3 +4,7 @@
 
 mod markers;
 mod places;
+
+mod extended {
+    mod wrong_answers;
+}

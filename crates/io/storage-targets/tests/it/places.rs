@@ -79,7 +79,7 @@ async fn put(
     Ok(archive.put_backup(NAME, source(bytes, false)).await?.confirm(|_| ()).await?)
 }
 
-fn access(store: &FakeObjectStore, id: &str) -> ObjectStoreSettings {
+pub(crate) fn access(store: &FakeObjectStore, id: &str) -> ObjectStoreSettings {
     ObjectStoreSettings {
         endpoint: store.endpoint(),
         region: String::new(),
@@ -177,6 +177,9 @@ async fn files_that_are_no_backups_are_told_from_damaged_ones() {
 }
 
 mod extended {
+    use strongroom_files::OverwritePolicy;
+    use strongroom_testkit::{StoreRequest, WrongAnswer};
+
     use super::*;
 
     #[tokio::test]
@@ -213,6 +216,28 @@ mod extended {
         let store = FakeObjectStore::start().await.unwrap();
         store.set_fault(Some(ObjectStoreFault::Unconditional));
         put(&bucket(&store), &backup(1_000)).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_store_without_checksums_is_used_all_the_same() {
+        let store = FakeObjectStore::start().await.unwrap();
+        store.set_fault(Some(ObjectStoreFault::RefusesChecksums));
+        let location = bucket(&store);
+        put(&location, &backup(1_000)).await.unwrap();
+        location.write("a", "first".into(), OverwritePolicy::Refuse).await.unwrap();
+        let second = location.write("a", "second".into(), OverwritePolicy::Refuse).await;
+        assert!(matches!(second, Err(StorageLocationError::Exists { .. })), "{second:?}");
+    }
+
+    #[tokio::test]
+    async fn a_later_part_that_fails_is_sent_again() {
+        let whole = backup(17 * 1024 * 1024);
+        for answer in [WrongAnswer::RequestTimeout, WrongAnswer::ServerError] {
+            let store = FakeObjectStore::start().await.unwrap();
+            store.answer_wrongly(StoreRequest::Part(2), answer, 1);
+            put(&bucket(&store), &whole).await.unwrap();
+            assert_eq!(store.end_wrong_answers(), 1);
+        }
     }
 
     #[tokio::test]

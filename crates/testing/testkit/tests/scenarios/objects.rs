@@ -16,8 +16,8 @@ use std::{
 
 use serde_json::Value;
 use strongroom_testkit::{
-    AwsClient, Cluster, GatewayProcess, S3Headers, Sse, TestTenant, create_access_key,
-    fixture::CliRunner,
+    AwsClient, Cluster, FakeObjectStore, GatewayProcess, S3Headers, Sse, TestTenant,
+    create_access_key, fixture::CliRunner,
 };
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -103,6 +103,17 @@ fn content(mark: usize, bytes: usize) -> Vec<u8> {
     format!("{CANARY} {mark:09} ").repeat(bytes / 27 + 1).into_bytes()
 }
 
+/// The settings of a gateway in front of `store`, with `more` in the section `[store]`. They end
+/// with the section `[store.options]`.
+fn remote_store_settings(store: &FakeObjectStore, more: &str) -> String {
+    format!(
+        "[store]\nurl = 's3://bucket/'\n{more}\n[store.options]\nendpoint = '{}'\n\
+         allow_http = 'true'\naccess_key_id = '{}'\nsecret_access_key = 'secret'",
+        store.endpoint(),
+        FakeObjectStore::ACCESS_KEY_ID
+    )
+}
+
 fn header(name: &str, value: &str) -> S3Headers {
     vec![(name.to_owned(), value.to_owned())]
 }
@@ -116,6 +127,7 @@ fn refused<T>(answer: anyhow::Result<T>, expected: &str) {
 
 mod extended {
     mod requests;
+    mod wrong_answers;
 
     use super::*;
 }

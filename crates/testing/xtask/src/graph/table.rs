@@ -189,6 +189,7 @@ pub(super) const TABLE: &[ImportRule] = &[
             "operations",
             "policy",
             "outbound-tls",
+            "storage-targets",
         ],
         Never(&[]),
     ),

@@ -1,6 +1,6 @@
 //! What real clients of S3 send and expect.
 
-use strongroom_testkit::{FakeObjectStore, ObjectStoreFault};
+use strongroom_testkit::ObjectStoreFault;
 
 use super::*;
 
@@ -60,12 +60,7 @@ mod extended {
     async fn a_remote_store_is_not_read_for_strangers_and_a_slow_one_makes_no_copy_time_out() {
         let store = FakeObjectStore::start().await.unwrap();
         store.set_fault(Some(ObjectStoreFault::Unconditional));
-        let settings = format!(
-            "[store]\nurl = 's3://bucket/'\nonly_gateway = true\noptions = {{ endpoint = '{}', \
-         allow_http = 'true', access_key_id = '{}', secret_access_key = 'secret' }}",
-            store.endpoint(),
-            FakeObjectStore::ACCESS_KEY_ID
-        );
+        let settings = remote_store_settings(&store, "only_gateway = true");
         let site = Site::new("s3-unconditional", 1, &settings).await;
         let (client, name) = (&site.client, "/data/payroll");
         site.put(name, Sse::Kms, b"content").await.unwrap();

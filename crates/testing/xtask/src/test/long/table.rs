@@ -340,6 +340,7 @@ pub(crate) const ALL: &[LongTest] = &[
         minutes: 6,
         affected_by: &[
             "clients/s3-gateway",
+            "io/storage-targets/src/transport",
             "testing/testkit/tests/clients",
             "testing/testkit/tests/fsspec",
             "testing/testkit/tests/moto",

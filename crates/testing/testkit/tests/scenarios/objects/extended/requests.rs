@@ -1,7 +1,6 @@
 //! Stores charge for each request.
 
 use futures::{StreamExt as _, stream};
-use strongroom_testkit::FakeObjectStore;
 
 use super::*;
 
@@ -11,12 +10,7 @@ const CHORES: u64 = 1;
 #[tokio::test(flavor = "multi_thread")]
 async fn a_remote_store_is_asked_only_for_what_can_have_changed() {
     let store = FakeObjectStore::start().await.unwrap();
-    let settings = format!(
-        "[store]\nurl = 's3://bucket/'\noptions = {{ endpoint = '{}', allow_http = 'true', \
-         access_key_id = '{}', secret_access_key = 'secret' }}",
-        store.endpoint(),
-        FakeObjectStore::ACCESS_KEY_ID
-    );
+    let settings = remote_store_settings(&store, "");
     let site = Site::new("s3-requests", 1, &settings).await;
     let send = async |method, path: &str, body: &str| {
         site.client.s3(method, path, &[], body.to_owned()).await.unwrap().text().await.unwrap()
