@@ -190,6 +190,7 @@ impl S3Call {
                     !matches!(value.as_str(), "" | "private" | "bucket-owner-full-control")
                 }
                 "x-amz-bucket-object-lock-enabled" => value.eq_ignore_ascii_case("true"),
+                "x-amz-bucket-namespace" => !matches!(value.as_str(), "" | "global"),
                 name => {
                     ["x-amz-grant-", "x-amz-if-match-", "x-amz-object-lock-", "x-amz-write-offset-"]
                         .iter()

@@ -100,6 +100,13 @@ impl Algorithm {
         }
     }
 
+    /// Computes the checksum of content that is in memory.
+    pub(crate) fn checksum_of(self, content: &[u8]) -> Checksum {
+        let mut hasher = ChecksumHasher::new(self);
+        hasher.update(content);
+        hasher.finish()
+    }
+
     /// Encodes a computed CRC as an S3 checksum: its big-endian bytes in base64.
     fn checksum_from_crc(self, crc: u64) -> Checksum {
         let unused = if self == Self::Crc64Nvme { 0 } else { 4 };
@@ -205,11 +212,8 @@ mod tests {
             (Algorithm::Crc32c, 0xe306_9283),
             (Algorithm::Crc64Nvme, 0xae8b_1486_0a79_9888),
         ] {
-            let [one, two, empty] = ["1234", "56789", ""].map(|text| {
-                let mut hasher = ChecksumHasher::new(algorithm);
-                hasher.update(text.as_bytes());
-                hasher.finish()
-            });
+            let [one, two, empty] =
+                ["1234", "56789", ""].map(|text| algorithm.checksum_of(text.as_bytes()));
             assert_eq!(
                 algorithm.combine_parts(&[(&one, 4), (&two, 5), (&empty, 0)], true),
                 algorithm.checksum_from_crc(check)

@@ -6,6 +6,7 @@
 
 mod body;
 mod chunks;
+mod document;
 mod form;
 pub(crate) mod xml;
 
@@ -31,10 +32,11 @@ use strongroom_aws::s3::S3Signature;
 use strongroom_base::limits::gateway::XML_BYTES_MAX;
 
 pub(crate) use self::body::STALL_TIMEOUT;
+use self::document::DocumentKind;
 use crate::{
     api::S3Operations,
     call::{S3Call, S3CallState, decode_latin1},
-    checksum,
+    checksum::Algorithm,
     content::PlaintextStream,
     errors,
     gateway::S3Gateway,
@@ -165,7 +167,7 @@ impl S3RequestDispatcher {
         call.progress
             .path
             .get_or_init(|| percent_decode_str(&path).decode_utf8_lossy().into_owned());
-        let is_xml = xml::has_xml_body(&method, &path, &call.query);
+        let document = DocumentKind::of_request(&method, &path, &call.query);
         let routing_parameters =
             call.query.iter().filter(|(name, _)| !name.starts_with("response-"));
         let query = form_urlencoded::Serializer::new(String::new())
@@ -182,8 +184,8 @@ impl S3RequestDispatcher {
                 _ => request.header(name, value.as_bytes()),
             };
         }
-        let body = if is_xml {
-            xml::read_xml_body(body).await?.into()
+        let body = if let Some(document) = document {
+            document.read(&call, body).await?.into()
         } else {
             let failing = Arc::clone(&call);
             let frames = body.map_ok(Frame::data).map_err(move |error| {
@@ -231,9 +233,11 @@ fn parse_signed_request(
     let mut query = StringPairs::new();
     for (name, value) in form_urlencoded::parse(parts.uri.query().unwrap_or_default().as_bytes()) {
         let lower = name.to_ascii_lowercase();
-        // Checksums in the URL are ignored: some SDKs put that of an empty body into a URL that is
-        // meant for any body.
-        if name == "Signature" || lower.starts_with(checksum::CHECKSUM_HEADER_PREFIX) {
+        // Some SDKs put the checksum of an empty body into a presigned URL that is meant for any body.
+        let is_empty_checksum = |algorithm: Algorithm| {
+            lower == algorithm.header_name() && value == algorithm.checksum_of(b"").value
+        };
+        if name == "Signature" || Algorithm::ALL.into_iter().any(is_empty_checksum) {
             continue;
         }
         if lower.starts_with("x-amz-") {

@@ -6,7 +6,7 @@
 //! | modules | purpose |
 //! |---|---|
 //! | [`config`], `server`, `listener`, `monitor`, `chores` | the process |
-//! | `entry`, `call` | parsing HTTP into a request with a signature and a verified body |
+//! | `entry`, `call`, `digests` | parsing HTTP into a request with a signature and a verified body |
 //! | `api` | the S3 operations |
 //! | `access`, `bucket_keys`, `encryption` | authorisation and data keys from the cluster |
 //! | `objects`, `replaced`, `listing` | replacing and finding objects |
@@ -26,6 +26,7 @@ mod chores;
 mod cold;
 pub mod config;
 mod content;
+mod digests;
 mod encryption;
 mod entry;
 mod errors;

@@ -22,7 +22,8 @@ use super::{
 use crate::{
     call::S3Call,
     catalog::{CONCURRENT_READS_MAX, VersionedRecord},
-    checksum::{field, with_checksum},
+    checksum::{self, field, with_checksum},
+    digests,
     encryption::SSE_C_PREFIX,
     errors,
     gateway::S3Gateway,
@@ -114,6 +115,18 @@ pub(super) async fn abort_multipart_upload(
 ) -> S3Result<AbortMultipartUploadOutput> {
     gateway.authorize(call, Action::AbortMultipartUpload, &input.bucket, &input.key).await?;
     let upload_ref = MultipartUploadRef::new(gateway, &input.bucket, &input.key, &input.upload_id)?;
+    if let Some(expected) = call.header(conditions::INITIATED_TIME_HEADER) {
+        let initiated = match upload_ref.read().await {
+            // With this condition, Amazon S3 reports success for a missing upload.
+            Err(error) if *error.code() == S3ErrorCode::NoSuchUpload => {
+                return Ok(Default::default());
+            }
+            // Listings show this time for an upload whose record is damaged.
+            Err(error) if errors::is_damage(&error) => Time(0),
+            upload => upload?.record.object.modified,
+        };
+        conditions::require_initiated_at(call, expected, initiated)?;
+    }
     let exclusive_lock =
         gateway.locks.lock_for(upload_ref.bucket_name, upload_ref.object_name).write().await;
     let is_unused = upload_ref.abort().await?;
@@ -259,11 +272,7 @@ fn assemble_object(
         parts.iter().filter_map(|part| Some((part.checksum.as_ref()?, part.body.bytes))).collect();
     let checksum =
         upload.algorithm.map(|algorithm| algorithm.combine_parts(&sums, upload.full_checksum));
-    if let Some(checksum) = &checksum
-        && let Some(sent) = call.header(checksum.algorithm.header_name())
-    {
-        checksum.require_match(sent)?;
-    }
+    verify_object_checksum(call, checksum.as_ref())?;
     let bodies = parts.iter().map(|part| part.body).collect();
     let object = Object { modified: Time::now(), etag, checksum, bodies, ..upload.object.clone() };
     if call
@@ -277,6 +286,28 @@ fn assemble_object(
         ));
     }
     Ok(object)
+}
+
+/// Compares the checksum of the assembled object with the checksum and its type in the request.
+fn verify_object_checksum(call: &S3Call, checksum: Option<&checksum::Checksum>) -> S3Result<()> {
+    if let Some(sent) = call.header("x-amz-checksum-type")
+        && checksum.map(checksum::Checksum::checksum_type) != Some(sent)
+    {
+        return Err(s3_error!(
+            BadDigest,
+            "The upload was not created with this x-amz-checksum-type."
+        ));
+    }
+    let Some(algorithm) = digests::sent_checksum_algorithm(call)? else { return Ok(()) };
+    let checksum =
+        checksum.filter(|checksum| checksum.algorithm == algorithm).ok_or_else(|| {
+            s3_error!(
+                InvalidRequest,
+                "{} can't be verified, because the upload was not created with this algorithm.",
+                algorithm.header_name()
+            )
+        })?;
+    digests::verify_checksum(call, checksum)
 }
 
 /// Returns the uploaded part that an entry of `CompleteMultipartUpload` names. Fails unless its

@@ -9,8 +9,11 @@ use s3s::{
 use crate::{
     call::S3Call,
     objects::{LockedObjectName, no_such_key},
-    records::Object,
+    records::{Object, Time},
 };
+
+/// The header with which an abort applies only to an upload that was initiated at a certain time.
+pub(super) const INITIATED_TIME_HEADER: &str = "x-amz-if-match-initiated-time";
 
 /// Returns the `PreconditionFailed` error for the header `name`, with `prefix` before it, and
 /// records that header for the response.
@@ -59,6 +62,18 @@ pub(super) fn allows_range(call: &S3Call, object: &Object) -> bool {
     call.header("if-range").is_none_or(|it| {
         etag_list_matches(it, object) || parse_http_date(it) == Some(object.modified.to_timestamp())
     })
+}
+
+/// Checks that a multipart upload was initiated at the HTTP date `expected`.
+pub(super) fn require_initiated_at(call: &S3Call, expected: &str, initiated: Time) -> S3Result<()> {
+    let expected = parse_http_date(expected).ok_or_else(|| {
+        s3_error!(InvalidArgument, "{INITIATED_TIME_HEADER} must be an HTTP date.")
+    })?;
+    if expected == initiated.to_timestamp() {
+        Ok(())
+    } else {
+        Err(precondition_failed(call, "", INITIATED_TIME_HEADER))
+    }
 }
 
 /// Checks the `If-Match` and `If-None-Match` conditions of a write against the current object.

@@ -24,6 +24,8 @@ pub(super) const STORED_STANDARD_HEADERS: [&str; 6] = [
     "content-type",
     "expires",
 ];
+/// A header that is stored with an object like its metadata, but is never copied with it.
+pub(super) const WEBSITE_REDIRECT_HEADER: &str = "x-amz-website-redirect-location";
 /// The prefix of the headers in which S3 clients attach their own metadata to an object.
 const USER_METADATA_PREFIX: &str = "x-amz-meta-";
 
@@ -78,7 +80,9 @@ fn requested_storage_class(gateway: &S3Gateway, call: &S3Call) -> S3Result<Class
 /// and returned by downloads.
 fn headers_to_store(call: &S3Call) -> S3Result<StringPairs> {
     let stored = call.headers.iter().filter(|(name, _)| {
-        name.starts_with(USER_METADATA_PREFIX) || STORED_STANDARD_HEADERS.contains(&name.as_str())
+        name.starts_with(USER_METADATA_PREFIX)
+            || *name == WEBSITE_REDIRECT_HEADER
+            || STORED_STANDARD_HEADERS.contains(&name.as_str())
     });
     let mut stored: StringPairs =
         stored.map(|(name, value)| (name.clone(), value.clone())).collect();

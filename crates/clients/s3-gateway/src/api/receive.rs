@@ -1,6 +1,6 @@
 //! Stores uploaded or copied content, and verifies it against the digests that came with it.
 
-use data_encoding::{BASE64, HEXLOWER};
+use data_encoding::HEXLOWER;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use s3s::{
     S3Result,
@@ -12,8 +12,9 @@ use strongroom_base::limits::gateway::BODY_BYTES_MAX;
 
 use crate::{
     call::S3Call,
-    checksum::{self, Algorithm, Checksum, ChecksumHasher},
+    checksum::{Algorithm, Checksum, ChecksumHasher},
     content::{self, ObjectDataKeys, PlaintextStream},
+    digests,
     gateway::S3Gateway,
     layout,
     objects::delete_bodies,
@@ -52,30 +53,12 @@ impl<'a> IncomingContent<'a> {
         if length.and_then(|text| text.parse().ok()) > Some(BODY_BYTES_MAX) {
             return Err(content::entity_too_large());
         }
-        let md5 = call.header("content-md5").map(|text| {
-            let md5 = BASE64.decode(text.as_bytes()).ok().and_then(|bytes| bytes.try_into().ok());
-            md5.ok_or_else(|| s3_error!(InvalidDigest, "Content-MD5 must be 16 bytes in base64."))
-        });
-        let trailer = call.header("x-amz-trailer").map(str::to_ascii_lowercase);
-        let names = call
-            .headers
-            .keys()
-            .chain(&trailer)
-            .filter_map(|name| name.strip_prefix(checksum::CHECKSUM_HEADER_PREFIX));
-        let checksum_algorithm = match names
-            .filter(|name| !["algorithm", "mode", "type"].contains(name))
-            .collect::<Vec<_>>()[..]
-        {
-            [] => None,
-            [name] => Some(Algorithm::parse(name)?),
-            _ => return Err(s3_error!(InvalidRequest, "A request can have only one checksum.")),
-        };
         let content = stream::iter(body).flatten().map_err(|_| s3_error!(IncompleteBody));
         Ok(Self {
             content: content.boxed(),
-            checksum_algorithm,
+            checksum_algorithm: digests::sent_checksum_algorithm(call)?,
             sender: Some(call),
-            expected_md5: md5.transpose()?,
+            expected_md5: digests::sent_md5(call)?,
             part: None,
         })
     }
@@ -106,13 +89,11 @@ impl<'a> IncomingContent<'a> {
         });
         let body = content::write_new_body(&gateway.store, keys, *class, content).await?;
         let (md5, checksum) = (md5.map(Md5::finalize), hasher.map(ChecksumHasher::finish));
-        let verified = match self.sender.zip(checksum.as_ref()) {
-            _ if self.expected_md5.is_some() && self.expected_md5 != md5 => {
-                Err(s3_error!(BadDigest, "Content-MD5 does not match the content."))
-            }
-            Some((call, checksum)) => verify_checksum(call, checksum),
-            None => Ok(()),
-        };
+        let verified =
+            digests::verify_md5(self.expected_md5, md5.unwrap_or_default()).and_then(|()| {
+                let sent = self.sender.zip(checksum.as_ref());
+                sent.map_or(Ok(()), |(call, checksum)| digests::verify_checksum(call, checksum))
+            });
         let has_class = gateway.store.require_class(&layout::body_path(body.id), *class).await;
         if let Err(error) = verified.and(has_class) {
             delete_bodies(&gateway.store, &[body]).await;
@@ -125,17 +106,5 @@ impl<'a> IncomingContent<'a> {
             encryption.keyed_digest(keys, &format!("{part} {} {crc}", body.bytes))
         });
         Ok(StoredContent { body, etag: HEXLOWER.encode(&etag), checksum })
-    }
-}
-
-/// Compares the computed checksum of an S3 upload with the one in the request's header or trailer.
-fn verify_checksum(call: &S3Call, checksum: &Checksum) -> S3Result<()> {
-    let name = checksum.algorithm.header_name();
-    match call.headers.get(name).or_else(|| call.progress.trailers.get()?.get(name)) {
-        Some(sent) => checksum.require_match(sent),
-        None if call.header("x-amz-trailer").is_some() => {
-            Err(s3_error!(InvalidRequest, "The trailer {name} is missing."))
-        }
-        None => Ok(()),
     }
 }

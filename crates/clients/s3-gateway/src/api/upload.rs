@@ -6,7 +6,10 @@ use strongroom_base::limits::gateway::{BODY_BYTES_MAX, DELETIONS_MAX};
 use strongroom_policy::Action;
 
 use super::{
-    conditions, download::ReadableObject, new_object::prepare_new_object, receive::IncomingContent,
+    conditions,
+    download::ReadableObject,
+    new_object::{WEBSITE_REDIRECT_HEADER, prepare_new_object},
+    receive::IncomingContent,
     require_no_version,
 };
 use crate::{
@@ -58,8 +61,10 @@ pub(super) async fn copy_object(
     let authorizer = gateway.authorizer(call, &input.bucket).await?;
     let (mut object, keys) = prepare_new_object(gateway, call, &authorizer, input.key).await?;
     if is_copied("x-amz-metadata-directive")? {
-        let headers = source.object.client_headers();
-        object.headers = headers.map(|(name, value)| (name.clone(), value.clone())).collect();
+        let copied =
+            source.object.client_headers().filter(|(name, _)| *name != WEBSITE_REDIRECT_HEADER);
+        object.headers.retain(|name, _| name == WEBSITE_REDIRECT_HEADER);
+        object.headers.extend(copied.map(|(name, value)| (name.clone(), value.clone())));
     }
     if is_copied("x-amz-tagging-directive")? {
         object.tags.clone_from(&source.object.tags);

@@ -1,13 +1,7 @@
-//! Reads XML request bodies and replaces their CDATA sections with escaped text. `s3s` drops CDATA
-//! sections, and would act on a different name from the one that was sent.
+//! Replaces the CDATA sections of XML request bodies with escaped text. `s3s` drops CDATA sections,
+//! and would act on a different name from the one that was sent.
 
-use futures::TryStreamExt as _;
-use http::Method;
 use quick_xml::{Reader, escape::escape, events::Event};
-use s3s::{S3Result, s3_error};
-use strongroom_base::limits::gateway::XML_BYTES_MAX;
-
-use crate::{content::PlaintextStream, records::StringPairs};
 
 /// The number of elements that any XML body may have. It is enough for the longest list of objects
 /// to delete.
@@ -15,33 +9,6 @@ const BASE_ELEMENT_ALLOWANCE: usize = 2_100;
 /// A longer body may have more elements, up to this length. It is enough for 10,000 parts with two
 /// checksums.
 const ELEMENT_ALLOWANCE_BYTES_MAX: usize = 1_250_000;
-
-/// Returns `true` if the body of this request is XML, and so never the content of an object.
-pub(super) fn has_xml_body(method: &Method, path: &str, query: &StringPairs) -> bool {
-    let has = |name| query.contains_key(name);
-    let is_to_bucket = s3s::path::check_bucket_name(path.trim_matches('/'));
-    match *method {
-        Method::POST => has("delete") || has("restore") || has("uploadId"),
-        Method::PUT => {
-            (has("tagging") || has("acl") || (is_to_bucket && !has("policy"))) && !has("uploadId")
-        }
-        _ => false,
-    }
-}
-
-/// Reads a whole XML body, and replaces each CDATA section with escaped text.
-pub(super) async fn read_xml_body(mut body: PlaintextStream) -> S3Result<Vec<u8>> {
-    let mut xml = Vec::new();
-    while let Some(piece) = body.try_next().await? {
-        if xml.len() + piece.len() > XML_BYTES_MAX {
-            return Err(s3_error!(MaxMessageLengthExceeded, "The XML is too long."));
-        }
-        xml.extend_from_slice(&piece);
-    }
-    without_cdata(&xml).ok_or_else(|| {
-        s3_error!(MalformedXML, "The body is not XML in UTF-8, or has too many elements.")
-    })
-}
 
 /// Replaces the CDATA sections in an S3 request's XML with escaped text. Returns `None` if it is
 /// not XML in UTF-8, or has too many elements.

@@ -4,6 +4,7 @@ mod bucket_settings;
 mod care;
 mod habits;
 mod long_upgrade;
+mod parameters;
 mod rights;
 mod stores;
 mod suffixed_etags;
