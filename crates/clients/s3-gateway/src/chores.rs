@@ -27,15 +27,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// How often the gateway deletes replaced bodies whose retention time has passed.
 const DELETION_INTERVAL: Duration = Duration::from_secs(300);
 
-/// Runs the S3 gateway's periodic checks and the deletion of replaced content, and warns if the
-/// object store ignores conditional writes.
+/// Runs the S3 gateway's periodic checks and the deletion of replaced content.
 pub(crate) async fn run_background_tasks(gateway: Arc<S3Gateway>, listener: Arc<S3Listener>) {
-    let ignores = gateway.store.is_unconditional() && !gateway.config.store.only_gateway;
-    let problem = "the store ignores the conditions of writes: run no second gateway on it, and set \
-                   store.only_gateway = true";
-    listener
-        .metrics
-        .set_warning(GatewayWarning::StoreUnconditional, ignores.then(|| problem.to_owned()));
     tokio::join!(
         run_periodic_checks(&gateway, &listener),
         delete_replaced_periodically(&gateway, &listener.metrics)

@@ -34,7 +34,6 @@ pub(crate) enum GatewayWarning {
     DiskFull,
     ReplacedNotDeleted,
     StorageClassIgnored,
-    StoreUnconditional,
 }
 
 impl GatewayWarning {
@@ -47,7 +46,6 @@ impl GatewayWarning {
             Self::DiskFull => "disk_full",
             Self::ReplacedNotDeleted => "replaced_not_deleted",
             Self::StorageClassIgnored => "storage_class_ignored",
-            Self::StoreUnconditional => "store_unconditional",
         }
     }
 }

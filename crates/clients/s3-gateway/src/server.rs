@@ -78,8 +78,8 @@ pub async fn check(config: &Config) -> anyhow::Result<()> {
     load_certificate(config)?;
     gateway::cluster_client(config)?;
     let tried = async {
-        let mut store = BackingStore::open_existing(&config.store).await?;
-        store.probe_conditional_writes(&config.store).await
+        let store = BackingStore::open_existing(&config.store).await?;
+        store.require_conditional_writes(&config.store).await
     };
     tried.await.context("can't use the store")
 }

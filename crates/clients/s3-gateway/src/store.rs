@@ -83,7 +83,9 @@ impl BackingStore {
             Some(path) => {
                 directory::open_local_store(path).with_context(|| path.display().to_string())?
             }
-            None => remote::open_remote_store(config)?,
+            None => {
+                Self { is_unconditional: config.only_gateway, ..remote::open_remote_store(config)? }
+            }
         };
         store.has_buckets().await.map_err(errors::to_operator_error)?;
         Ok(store)

@@ -46,4 +46,4 @@ pub use directory::StoreOwner;
 pub use error::{StorageLocationError, response_status};
 pub use head::{BackupHead, ListedFile};
 pub use segments::{SegmentError, SegmentFile, SegmentFolder, SegmentList};
-pub use transport::{CheckedConnector, RetryLimits};
+pub use transport::{CheckedConnector, RetryLimits, is_transient_status};

@@ -21,9 +21,9 @@ use object_store::{
     },
 };
 
+pub(crate) use self::listing::reports_no_versions;
 use self::listing::{ListingKind, remove_unparsable_names};
-pub use self::retry::RetryLimits;
-pub(crate) use self::{listing::reports_no_versions, retry::is_transient_status};
+pub use self::retry::{RetryLimits, is_transient_status};
 use crate::error::s3_error_code;
 
 /// The error codes with status 400 or 409 after which the same request can succeed.

@@ -3,9 +3,11 @@
 
 use std::time::SystemTime;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, ensure};
+use http::StatusCode;
 use object_store::{Error, ObjectStoreExt as _, PutMode, UpdateVersion};
 use s3s::S3Result;
+use strongroom_storage_targets::{is_transient_status, response_status};
 
 use super::{BackingStore, directory};
 use crate::{config::StoreConfig, errors, layout};
@@ -47,7 +49,7 @@ impl BackingStore {
     /// Opens an existing object store for a gateway, and adds the marker file and the lock files if
     /// they are missing.
     pub(crate) async fn adopt(config: &StoreConfig) -> anyhow::Result<Self> {
-        let mut store = Self::open_existing(config).await?;
+        let store = Self::open_existing(config).await?;
         if let Some(path) = &config.directory {
             directory::create_store_directory(path).with_context(|| path.display().to_string())?;
         }
@@ -57,7 +59,7 @@ impl BackingStore {
         {
             tracing::info!("adopted the store");
         }
-        store.probe_conditional_writes(config).await?;
+        store.require_conditional_writes(config).await?;
         Ok(store)
     }
 
@@ -88,14 +90,13 @@ impl BackingStore {
         written.map(drop).map_err(errors::store_failure)
     }
 
-    /// Detects whether a remote object store supports conditional writes, by sending writes whose
-    /// conditions must fail.
-    pub(crate) async fn probe_conditional_writes(
-        &mut self,
+    /// Fails if a remote store that gateways may share rejects or ignores conditional writes. It
+    /// sends writes whose conditions must fail.
+    pub(crate) async fn require_conditional_writes(
+        &self,
         config: &StoreConfig,
     ) -> anyhow::Result<()> {
         if self.local_directory().is_some() || config.only_gateway {
-            self.is_unconditional = config.only_gateway;
             return Ok(());
         }
         let wrong_version =
@@ -104,24 +105,29 @@ impl BackingStore {
         for mode in
             [PutMode::Update(wrong_version)].into_iter().chain(is_marked.then_some(PutMode::Create))
         {
-            match self
-                .files
-                .put_opts(&self.full_path(layout::MARKER_FILE), MARKER_TEXT.into(), mode.into())
-                .await
-            {
-                Ok(_) => self.is_unconditional = true,
-                Err(error) if is_not_implemented(&error) => bail!(
-                    "it has no conditional writes, which gateways need to share a store: if this is \
-                     its only gateway, set store.only_gateway = true"
-                ),
-                Err(_) => {}
-            }
+            let marker = self.full_path(layout::MARKER_FILE);
+            let is_enforced =
+                match self.files.put_opts(&marker, MARKER_TEXT.into(), mode.into()).await {
+                    Ok(_) | Err(Error::NotImplemented { .. } | Error::NotSupported { .. }) => false,
+                    Err(error) => match response_status(&error) {
+                        Some(StatusCode::NOT_IMPLEMENTED) => false,
+                        // A store that is full or read-only must still serve what it has.
+                        Some(StatusCode::INSUFFICIENT_STORAGE) => true,
+                        Some(status) if !is_transient_status(status) => true,
+                        _ => return Err(error).context("can't test its conditional writes"),
+                    },
+                };
+            ensure!(
+                is_enforced,
+                "it has no conditional writes, which gateways need to share a store: if this is its \
+                 only gateway, set store.only_gateway = true"
+            );
         }
         Ok(())
     }
 
-    /// Returns `true` if the store does not enforce conditional writes, so that a write that loses
-    /// a race with another process is not refused.
+    /// Returns `true` if writes are sent without conditions, so that a write that loses a race
+    /// with another process is not refused.
     pub(crate) fn is_unconditional(&self) -> bool {
         self.is_unconditional
     }
@@ -140,13 +146,6 @@ impl BackingStore {
             }
         }
     }
-}
-
-/// Returns `true` if the object store does not implement the request. The library exposes the HTTP
-/// status only in the text of its error.
-fn is_not_implemented(error: &Error) -> bool {
-    matches!(error, Error::NotImplemented { .. } | Error::NotSupported { .. })
-        || error.to_string().contains("501 Not Implemented")
 }
 
 #[cfg(test)]

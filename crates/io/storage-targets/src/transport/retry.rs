@@ -77,7 +77,8 @@ impl RetryLimits {
 }
 
 /// Returns whether `object_store` retries a request that got this status.
-pub(crate) fn is_transient_status(status: StatusCode) -> bool {
+#[must_use]
+pub fn is_transient_status(status: StatusCode) -> bool {
     matches!(status, StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS)
         || (status.is_server_error() && status != StatusCode::NOT_IMPLEMENTED)
 }

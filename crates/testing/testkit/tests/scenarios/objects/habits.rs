@@ -1,6 +1,6 @@
 //! What real clients of S3 send and expect.
 
-use strongroom_testkit::ObjectStoreFault;
+use strongroom_testkit::{ObjectStoreFault, StoreRequest, WrongAnswer};
 
 use super::*;
 
@@ -93,8 +93,16 @@ mod extended {
         );
 
         site.gateway.kill();
-        store.set_fault(Some(ObjectStoreFault::Unconditional));
-        site.says("--set store.only_gateway=false", 1, "it has no conditional writes");
+        for fault in [ObjectStoreFault::Unconditional, ObjectStoreFault::IgnoresConditions] {
+            store.set_fault(Some(fault));
+            for command in ["--check-config", "sweep"] {
+                let line = format!("--set store.only_gateway=false {command}");
+                site.says(&line, 1, "it has no conditional writes");
+            }
+        }
+        // A test that gets no answer proves nothing.
+        store.answer_wrongly(StoreRequest::Write(""), WrongAnswer::ServerError, u32::MAX);
+        site.says("--set store.only_gateway=false --check-config", 1, "can't test its conditional");
         site.finish_with_gateway().await;
     }
 }
