@@ -73,16 +73,6 @@ impl RecordCatalog {
         self.keys.current().await.map(drop).map_err(|error| record_key_error(&error))
     }
 
-    /// Whether the cluster lets the gateway's token have a record key, without which it can only read.
-    pub(crate) async fn may_write(&self) -> S3Result<bool> {
-        match self.keys.current().await {
-            Err(error) if error.downcast_ref().map(Error::kind) == Some(ErrorKind::Denied) => {
-                Ok(false)
-            }
-            key => key.map(|_| true).map_err(|error| record_key_error(&error)),
-        }
-    }
-
     /// Makes later writes use a record key under this version of the service-managed key. 0 means
     /// that the cluster named no version.
     pub(crate) fn note_service_key_version(&self, version: u32) {

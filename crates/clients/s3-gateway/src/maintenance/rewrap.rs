@@ -36,9 +36,6 @@ pub struct BucketRewrapReport {
     pub unchanged: u64,
     /// The number of records of any kind that were written again, under a new record key.
     pub records: u64,
-    /// Whether record keys were not checked, because the gateway's token may only decrypt.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub records_skipped: bool,
     /// The name and the error of each that failed. The rewrap stops after 100 failures.
     pub failures: Vec<String>,
 }
@@ -56,8 +53,6 @@ struct BucketRewrapper<'a> {
     /// Caches the new wrapped form of each data key, so that a shared bucket key is rewrapped only
     /// once.
     results: Cache<Wrapped, Wrapped>,
-    /// Whether records move to a new record key even if their data keys stay.
-    moves_records: bool,
 }
 
 /// What the rewrap did to one record.
@@ -78,7 +73,7 @@ impl GatewayMaintenance {
     ///
     /// # Errors
     ///
-    /// Fails if the store can't be listed.
+    /// Fails if the store can't be listed, or the gateway's token may not write records.
     pub async fn rewrap(
         &self,
         bucket: Option<&str>,
@@ -88,15 +83,15 @@ impl GatewayMaintenance {
         if let Some(bucket) = bucket {
             self.require_bucket(bucket).await?;
         }
+        let record_key = self.0.catalog.prepare_record_key().await;
+        record_key.map_err(errors::to_operator_error).context("nothing was rewrapped")?;
         let rewrap = &BucketRewrapper {
             catalog: &self.0.catalog,
             client,
             destination_key_id,
             results: Cache::new(CACHED_RESULTS_MAX),
-            moves_records: self.0.catalog.may_write().await.map_err(errors::to_operator_error)?,
         };
-        let mut report =
-            BucketRewrapReport { records_skipped: !rewrap.moves_records, ..Default::default() };
+        let mut report = BucketRewrapReport::default();
         for kind in layout::RECORD_FOLDERS {
             let has_data_keys = matches!(kind, layout::UPLOADS | layout::OBJECTS);
             let prefix = match (kind, bucket) {
@@ -168,9 +163,7 @@ impl BucketRewrapper<'_> {
                 && self.rewrap_layers(encryption).await?
             {
                 RecordChange::DataKeys
-            } else if self.moves_records
-                && has_outdated_key.await.map_err(errors::to_operator_error)?
-            {
+            } else if has_outdated_key.await.map_err(errors::to_operator_error)? {
                 RecordChange::RecordKey
             } else {
                 return Ok(RecordChange::None);

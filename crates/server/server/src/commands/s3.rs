@@ -23,6 +23,11 @@ pub(crate) fn run_s3_command(
     environment: &Environment,
     output: Output,
 ) -> anyhow::Result<u8> {
+    // Otherwise the command would report success without having done its work.
+    ensure!(
+        !args.check_config || args.command.is_none(),
+        "--check-config can't be used with a subcommand"
+    );
     let sources = args.config_sources(environment);
     let config = Config::load(&sources).with_context(|| match &sources.file {
         Some(path) => format!("the configuration {} can't be used", path.display()),
@@ -116,12 +121,6 @@ async fn run_rewrap(
     let done = with_spinner(session.output, "wrapping data keys anew", work).await?;
     let text = format!("Wrapped anew: {}. Needed nothing: {}.", done.rewrapped, done.unchanged);
     print_s3_result(session.output, &done, &text)?;
-    if done.records_skipped {
-        anstream::eprintln!(
-            "warning: records keep their key, because cluster.token_file lacks the policy \
-             strongroom/ObjectGateway. Don't retire versions of alias/strongroom/s3"
-        );
-    }
     if done.records > 0 && !session.output.is_json() {
         anstream::eprintln!("Records written under a new record key: {}.", done.records);
     }

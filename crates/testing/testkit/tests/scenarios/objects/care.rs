@@ -86,6 +86,24 @@ async fn foreign_and_damaged_files_block_nothing_and_a_dry_run_changes_nothing()
     site.finish_with_gateway().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_command_that_can_not_do_its_work_fails() {
+    let site = Site::new("s3-undone", 1, "").await;
+    site.shell().expect_output("key rotate alias/strongroom/s3", 0, "");
+    let by = site.cluster.administrator(site.cluster.node(1));
+    let policy = r#"{"Statement": {"Effect": "Allow", "Action": "kms:Decrypt", "Resource": "*"}}"#;
+    let (id, secret) = create_access_key(&by, "reader", policy).await.unwrap();
+    let token = site.gateway.folder().join("reader.token");
+    fs::write(&token, format!("{id}.{secret}")).unwrap();
+
+    let as_reader = format!("--set cluster.token_file={}", token.display());
+    site.says(&format!("{as_reader} check"), 0, "1 buckets");
+    site.says(&format!("{as_reader} rewrap"), 1, "nothing was rewrapped");
+    site.says("--check-config rewrap", 1, "can't be used with a subcommand");
+    assert_eq!(site.command(&["rewrap"]).unwrap()["records"], 1);
+    site.finish_with_gateway().await;
+}
+
 mod extended {
     use super::*;
 
