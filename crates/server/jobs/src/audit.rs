@@ -142,8 +142,7 @@ async fn archive_and_prune_audit_log(
         *archiver = Archiver::default();
         return Ok(RetentionProgress::None);
     };
-    let first_unarchived = window::first_unarchived(&core.replica.state.latest())?;
-    if commit(core, |ctx| model::adopt_backup_location(ctx, first_unarchived)).await? {
+    if adopt_backup_location(core).await? {
         return Ok(RetentionProgress::Some);
     }
     let due = pruning::prunable_end(core, &retention).await?;
@@ -169,6 +168,12 @@ async fn archive_and_prune_audit_log(
         (true, 0) => RetentionProgress::Some,
         (true, events) => RetentionProgress::Behind { events },
     })
+}
+
+/// Puts the archive into the backup location if that is due, and returns whether it did.
+pub(crate) async fn adopt_backup_location(core: &NodeCore) -> anyhow::Result<bool> {
+    let first_unarchived = window::first_unarchived(&core.replica.state.latest())?;
+    commit(core, |ctx| model::adopt_backup_location(ctx, first_unarchived)).await
 }
 
 /// Commits a decision. Returns `false` if nothing was admitted, for example because it was

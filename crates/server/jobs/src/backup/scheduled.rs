@@ -154,6 +154,9 @@ pub async fn run(core: Arc<NodeCore>, store: Arc<SharedBackupLocation>) {
         };
         let recorded = record_backup_result(&core, schedule_set_at, &run).await;
         drop(pruning);
+        // Whoever waits for the first backup expects the archive with it. The job of the audit log
+        // tries again after a failure, and reports it.
+        drop(crate::audit::adopt_backup_location(&core).await);
         if let Err(error) = &recorded {
             tracing::warn!(%error, "the result of a scheduled backup was not recorded");
         }
