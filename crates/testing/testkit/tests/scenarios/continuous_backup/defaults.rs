@@ -144,3 +144,45 @@ mod extended {
         }
     }
 }
+
+mod long_continuous_backup {
+    use strongroom_testkit::{SkewedClock, skip};
+
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn an_automatic_rotation_waits_for_backups_and_says_so() {
+        let folder = TempDir::new().unwrap();
+        let Some(clock) = SkewedClock::create(folder.path().join("clock")).unwrap() else {
+            return skip("libfaketime is not installed");
+        };
+        let mut builder = allow(real_machine("postponed"), &folder);
+        for (name, value) in clock.environment() {
+            builder = builder.environment(1, name, value);
+        }
+        let cluster = builder.start().await.unwrap();
+        let token = cluster.init().await.unwrap().administrator_token;
+        cluster.unseal_all().await.unwrap();
+        CliRunner::new(&cluster, &token).expect_output(
+            "doctor accept backups --reason test",
+            0,
+            "",
+        );
+        let site = Site::of(cluster, folder).await;
+        let key = &site.tenant.key_id;
+        let version = || {
+            site.try_json(&format!("key show {key}")).unwrap()["key_metadata"]["current_version"]
+                .take()
+        };
+        site.says(&format!("key enable-rotation {key} --duration 90d"), 0, "");
+        site.says("doctor reopen backups", 0, "");
+
+        clock.set(91 * 86_400).unwrap();
+        site.cluster.node(1).wait_warning("rotation_postponed", true).await.unwrap();
+        assert_eq!(version(), 1);
+        site.says("backup schedule set PLACE", 0, "");
+        until("the key is rotated", async || version() == 2).await;
+        site.cluster.node(1).wait_warning("rotation_postponed", false).await.unwrap();
+        site.cluster.finish().await.unwrap();
+    }
+}

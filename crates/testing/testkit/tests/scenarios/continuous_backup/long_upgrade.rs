@@ -89,12 +89,19 @@ async fn a_rollback_is_found_whether_its_backup_is_within_the_other_log_or_beyon
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_last_backup_of_an_old_schedule_is_watched_after_the_upgrade() {
+async fn an_old_schedule_copies_holds_and_archives_after_the_upgrade() {
     let Some(site) = old_site("old-schedule").await else { return };
     site.schedule_backups("PLACE").await;
     site.says("backup schedule update --keep 40", 0, "");
-    fs::remove_file(&site.files(".srb")[0]).unwrap();
     site.cluster.upgrade_all_at_once().await.unwrap();
-    until("an extra backup", async || site.files("extra").len() == 1).await;
+    until("the hold begins", async || {
+        site.says("backup schedule show", 0, "").contains("held until it is stored")
+    })
+    .await;
+    let shown = site.schedule();
+    assert_eq!([&shown["keep"], &shown["keep_log_hours"]], [40, 48]);
+    site.says("audit retention show", 0, "before a disk fills, until you set a retention");
+    site.create_key().await;
+    assert_eq!(site.drill("PLACE").unwrap()["opened"]["keys"], 2);
     site.cluster.finish().await.unwrap();
 }

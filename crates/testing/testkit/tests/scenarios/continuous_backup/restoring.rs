@@ -227,8 +227,8 @@ mod long_continuous_backup {
         let folder = TempDir::new().unwrap();
         let builder = allow(Cluster::builder("replayed-upgrade"), &folder);
         let site = Site::of(builder.upgraded_from(EARLIER_RELEASE).await.unwrap(), folder).await;
-        assert_eq!(site.try_json("backup schedule show").unwrap()["continuous"], false);
-        site.says("backup schedule set PLACE --every 365d --continuous --hold-new-material", 0, "");
+        assert_eq!(site.schedule()["keep_log_hours"], 48);
+        site.says("backup schedule set PLACE", 0, "gets the log from now on");
         site.rotate(&site.tenant.key_id).await.unwrap();
         replay_has_the_same_hash(&site).await;
         site.cluster.finish().await.unwrap();

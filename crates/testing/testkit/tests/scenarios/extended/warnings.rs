@@ -29,7 +29,8 @@ fn with_store<'a>(cluster: &'a Cluster, token: &'a str) -> CliRunner<'a> {
 
 async fn backups_come_to(store: &FakeObjectStore, count: usize) {
     let enough = wait::until("a backup is there", PATIENCE, || async {
-        ensure!(store.names().len() == count, "{:?}", store.names());
+        let backups = store.names().into_iter().filter(|name| name.contains(".srb"));
+        ensure!(backups.count() == count, "{:?}", store.names());
         Ok(())
     });
     enough.await.unwrap();
@@ -55,7 +56,7 @@ async fn a_rekey_makes_a_backup_due_and_what_is_left_undone_is_shown() {
     shell.expect_output("backup create own.srb", 0, "");
     node.wait_warning(EARLIER, false).await.unwrap();
 
-    shell.expect_output(&format!("backup schedule set {place} --keep 1"), 0, "");
+    shell.expect_output(&format!("backup schedule set {place} --keep 1 --no-continuous"), 0, "");
     backups_come_to(&store, 1).await;
     store.set_fault(Some(ObjectStoreFault::KeepsObjects));
     rekey(&cluster, 3, 3).await;
