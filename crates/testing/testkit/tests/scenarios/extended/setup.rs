@@ -2,7 +2,7 @@
 
 use std::{env, fs, process::Command};
 
-use age::{secrecy::ExposeSecret as _, x25519::Identity};
+use age::{pq::Identity, secrecy::ExposeSecret as _};
 use strongroom_testkit::{server_binary, skip};
 
 /// `setup` uses fixed ports, so the script gets its own network. Its node ends with it.
