@@ -30,7 +30,8 @@ async fn no_parameter_is_accepted_without_its_effect() {
 
 async fn documents_must_match_their_digests(client: &AwsClient) {
     client.s3("PUT", "/data/a", &[], "content").await.unwrap();
-    client.s3("PUT", "/data/a?acl=", &header("content-md5", EMPTY_MD5), "").await.unwrap();
+    let acl = [header("x-amz-acl", "private"), header("content-md5", EMPTY_MD5)].concat();
+    client.s3("PUT", "/data/a?acl=", &acl, "").await.unwrap();
     let policy = r#"{"Statement": {"Effect": "Deny", "Principal": "*", "Action": "s3:GetObject",
         "Resource": "arn:aws:s3:::data/secret"}}"#;
     let tags = "<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>";

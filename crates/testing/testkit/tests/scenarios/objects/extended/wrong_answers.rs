@@ -119,10 +119,10 @@ impl GatewayWithStore {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_wrong_answer_of_the_store_deletes_anything_or_counts_as_success() {
     let site = Site::new("s3-wrong-answers", 1, "").await;
-    let mut gateways = Vec::new();
-    for (answer, id) in WrongAnswer::ALL.into_iter().zip(2..) {
-        gateways.push((GatewayWithStore::start(&site, id, answer).await, answer));
-    }
-    join_all(gateways.iter().map(|(gateway, answer)| gateway.survives(*answer))).await;
+    let starts = WrongAnswer::ALL.into_iter().zip(2..);
+    let starts = starts.map(|(answer, id)| GatewayWithStore::start(&site, id, answer));
+    let gateways = join_all(starts).await;
+    let runs = gateways.iter().zip(WrongAnswer::ALL);
+    join_all(runs.map(|(gateway, answer)| gateway.survives(answer))).await;
     site.finish_with_gateway().await;
 }
