@@ -318,8 +318,8 @@ impl ClusterService {
     ) -> Result<Response<v1::GetDebugFilesResponse>, Status> {
         super::seal::require_operator_certificate(&request)?;
         Ok(Response::new(v1::GetDebugFilesResponse {
-            // `apply --check` parses this JSON, to compare it with `[install]`.
-            configuration: format!("{:#}\n", self.core.config.given),
+            // `apply --check` parses the JSON at the start. The rest adds the defaults, for people.
+            configuration: format!("{:#}\n\n{:#?}\n", self.core.config.given, self.core.config),
             metrics: self
                 .core
                 .monitoring

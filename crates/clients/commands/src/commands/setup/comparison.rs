@@ -225,8 +225,9 @@ impl InstallComparison {
         for (node, response) in nodes.iter().zip(join_all(calls).await) {
             let address = node.address().to_string();
             let config = response.map_err(|error| error.to_string()).and_then(|files| {
-                serde_json::from_str::<Value>(&files.configuration)
-                    .map_err(|_| "its release is too old".to_owned())
+                // Text for people follows the JSON.
+                let mut text = serde_json::Deserializer::from_str(&files.configuration);
+                Value::deserialize(&mut text).map_err(|_| "its release is too old".to_owned())
             });
             match config {
                 Ok(config) => self.compare_settings(settings, &address, &config),
