@@ -101,7 +101,9 @@ async fn an_old_schedule_copies_holds_and_archives_after_the_upgrade() {
     let shown = site.schedule();
     assert_eq!([&shown["keep"], &shown["keep_log_hours"]], [40, 48]);
     site.says("audit retention show", 0, "before a disk fills, until you set a retention");
+    let keys = || site.drill("PLACE").unwrap()["opened"]["keys"].as_u64().unwrap();
+    let before = keys();
     site.create_key().await;
-    assert_eq!(site.drill("PLACE").unwrap()["opened"]["keys"], 2);
+    assert_eq!(keys(), before + 1);
     site.cluster.finish().await.unwrap();
 }
