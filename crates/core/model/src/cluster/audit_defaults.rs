@@ -17,6 +17,8 @@ use crate::{
 
 /// The most that the nodes keep by default. Backups and restores of this much take two minutes.
 const DEFAULT_BYTES_MAX: u64 = 4 << 30;
+/// The room that the Raft log needs, however often it is shortened.
+const RAFT_LOG_BYTES: u64 = 128 << 20;
 /// The smallest limit, whatever the disks.
 const DEFAULT_BYTES_MIN: u64 = 1 << 20;
 /// How many earlier archives are remembered. Only a restore into another location adds more than one.
@@ -68,8 +70,10 @@ impl AuditRetentionState {
     /// Returns the size beyond which the default retention prunes now, if it does.
     #[must_use]
     pub fn default_max_bytes(&self, room: DiskRoom) -> Option<u64> {
-        // On a very small disk, the reserve takes most of the room.
-        let share = (room.bytes / 4).min(room.bytes.saturating_sub(room.reserve_bytes) / 2);
+        // On a very small disk, the reserve and the Raft log take most of the room, and a compaction
+        // needs half of the rest.
+        let rest = room.bytes.saturating_sub(room.reserve_bytes + RAFT_LOG_BYTES);
+        let share = (room.bytes / 4).min(rest / 2);
         let limit = match self.prunes_only_for_space() {
             true => room.is_short.then_some(share)?,
             false => share.min(DEFAULT_BYTES_MAX),

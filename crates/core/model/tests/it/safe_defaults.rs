@@ -287,7 +287,7 @@ fn the_default_retention_needs_an_archive_and_discards_nothing() {
     world.update_schedule(&root, &to("/a"));
     world.back_up();
     let settings = world.audit_settings();
-    for (disk, limit) in [(100 * GIB, 4 * GIB), (8 * GIB, 2 * GIB), (GIB / 8 * 3, GIB / 16)] {
+    for (disk, limit) in [(100 * GIB, 4 * GIB), (8 * GIB, 2 * GIB), (GIB / 2, GIB / 16)] {
         assert_eq!(settings.default_max_bytes(room(disk, false)), Some(limit));
     }
     assert!(!settings.discards());

@@ -126,7 +126,10 @@ mod extended {
         let settings = format!(
             "{page}backups = {{ destination = '{place}/backups', every = '6h' }}\naudit_archive.destination = '{place}/audit'\n"
         );
-        applies(&settings, "", 0, "Changes made: 2");
+        fs::create_dir(places.path().join("audit")).unwrap();
+        applies(&settings, "", 1, "does not exist");
+        fs::create_dir(places.path().join("backups")).unwrap();
+        applies(&settings, "", 0, "Changes made: 1");
         applies(&format!("\u{feff}{}", settings.replace('\n', "\r\n")), "", 0, SAME);
 
         let id = |alias| {

@@ -255,7 +255,9 @@ mod extended {
         assert_eq!(site.reaches("next_sequence", 0).await, size);
 
         let (user, mut records) = (CliRunner::new(&site.cluster, &site.tenant.user), Vec::new());
-        for file in strongroom_testkit::faults::files_under(site.place.path()).unwrap() {
+        for file in
+            strongroom_testkit::faults::files_under(&site.place.path().join("AWSLogs")).unwrap()
+        {
             let file = file.to_str().unwrap();
             assert!(file.ends_with(".json.gz.sre"), "{file}");
             let packed = user

@@ -123,10 +123,10 @@ mod extended {
 
         // A copy must not write to the place of the original.
         site.encrypt(&site.create_key().await).await;
-        site.cluster.node(1).wait_warning("backup_log", true).await.unwrap();
+        site.cluster.node(1).wait_warning("backup_failing", true).await.unwrap();
         assert_eq!(site.files(""), files);
         site.protect("PLACE");
-        site.cluster.node(1).wait_warning("backup_log", false).await.unwrap();
+        site.cluster.node(1).wait_warning("backup_failing", false).await.unwrap();
         assert!(
             site.drill("PLACE").unwrap_err().to_string().contains("contains all that the others")
         );

@@ -154,6 +154,7 @@ async fn a_copy_of_the_cluster_leaves_the_backups_of_the_original_alone() {
     set(&administrator, schedule(&store, "a", 1)).await.explain("a schedule").unwrap();
     let first = good(&administrator, &store, "a").await;
     old.finish().await.unwrap();
+    let originals = store.names();
 
     let new = builder("copy").cluster(id).start().await.unwrap();
     let operator = new.node(1).caller_as(TestIdentity::Operator).unwrap();
@@ -164,11 +165,11 @@ async fn a_copy_of_the_cluster_leaves_the_backups_of_the_original_alone() {
     let rests = get(&administrator).await.explain("the schedule").unwrap();
     assert_eq!(rests.backups.unwrap().next_ms, 0);
     metric(new.nodes(), "strongroom_backup_due_timestamp_seconds", |due| due > 1e9).await;
-    assert_eq!(store.names(), std::slice::from_ref(&first));
+    assert_eq!(store.names(), originals);
 
     set(&administrator, schedule(&store, "a", 1)).await.explain("a schedule").unwrap();
     let second = good(&administrator, &store, "a").await;
-    let names = store.names();
+    let names = Vec::from_iter(store.names().into_iter().filter(|name| name.contains(".srb")));
     assert_eq!(names.len(), 2, "{names:?}");
     assert!(names.contains(&first) && names.contains(&second), "{names:?}");
     new.finish().await.unwrap();

@@ -226,7 +226,7 @@ async fn the_page_recovers_a_cluster_with_one_of_everything_and_locks_the_attack
             "{put_provider}
             strongroom key schedule-deletion {doomed} --duration 7d
             strongroom cluster ca adopt {:?}
-            AWS_ACCESS_KEY_ID={STORE_KEY} AWS_SECRET_ACCESS_KEY=secret strongroom backup schedule set {}
+            AWS_ACCESS_KEY_ID={STORE_KEY} AWS_SECRET_ACCESS_KEY=secret strongroom backup schedule set {} --no-continuous
             strongroom audit proof --sequence 5 > receipt.txt
             strongroom audit watch --once --state watch.state",
             old.cluster.pki().ca_path().parent().unwrap(),
