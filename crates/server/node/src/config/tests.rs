@@ -128,13 +128,15 @@ fn the_example_names_every_key_and_what_it_comments_out_are_the_defaults() {
     let show = |text| {
         let mut config = load(text, &[]).unwrap();
         config.raft = config.raft.with_all_times_set();
+        config.given = <_>::default();
         format!("{config:?}")
     };
     let shown = show(example);
     assert_eq!(shown, show(&spelt_out));
     // No file can set these.
     let keys = shown.split_whitespace().filter_map(|word| word.strip_suffix(':'));
-    for key in keys.filter(|key| !["is_development", "fixed_keys", "is_emulated"].contains(key)) {
+    let internal = ["given", "is_development", "fixed_keys", "is_emulated"];
+    for key in keys.filter(|key| !internal.contains(key)) {
         let is_there = |sign| spelt_out.contains(&format!("{key}{sign}"));
         assert!(is_there(" = ") || is_there("]"), "{key} is missing in the example");
     }

@@ -89,7 +89,7 @@ async fn a_rollback_is_found_whether_its_backup_is_within_the_other_log_or_beyon
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_old_schedule_copies_holds_and_archives_after_the_upgrade() {
+async fn an_old_schedule_copies_and_holds_after_the_upgrade() {
     let Some(site) = old_site("old-schedule").await else { return };
     site.schedule_backups("PLACE").await;
     site.says("backup schedule update --keep 40", 0, "");
@@ -100,7 +100,8 @@ async fn an_old_schedule_copies_holds_and_archives_after_the_upgrade() {
     .await;
     let shown = site.schedule();
     assert_eq!([&shown["keep"], &shown["keep_log_hours"]], [40, 48]);
-    site.says("audit retention show", 0, "before a disk fills, until you set a retention");
+    // The fixture has a retention of its own, and its archive was removed.
+    site.says("audit retention show", 0, "removed: events stay beyond the limits");
     let keys = || site.drill("PLACE").unwrap()["opened"]["keys"].as_u64().unwrap();
     let before = keys();
     site.create_key().await;
