@@ -63,14 +63,21 @@ impl Cluster {
     /// Stops the running nodes, starts all nodes with the current program, unseals them, and waits
     /// for the newest cluster version.
     pub async fn upgrade_all_at_once(&self) -> anyhow::Result<()> {
-        try_join_all(self.running().iter().map(|node| node.stop(UPGRADE_TIMEOUT))).await?;
+        let running = self.running();
+        try_join_all(running.iter().map(|node| node.stop(UPGRADE_TIMEOUT))).await?;
         for node in self.nodes() {
             node.use_program(server_binary()?);
             node.start().await?;
         }
+        // A node that was down may need a snapshot, which only an unsealed leader can sign.
+        let mut unsealed = Vec::new();
+        if running.len() < self.nodes().len() && 2 * running.len() > self.nodes().len() {
+            try_join_all(running.iter().map(|node| self.unseal(node))).await?;
+            unsealed.extend(running.iter().map(|node| node.id));
+        }
         // A node that missed a rekey knows the new shares only once it has caught up.
         self.wait_caught_up().await?;
-        self.unseal_all().await?;
+        self.unseal_all_but(&unsealed).await?;
         self.wait_newest_version().await
     }
 

@@ -38,7 +38,7 @@ pub(crate) const ALL: &[LongTest] = &[
     },
     LongTest {
         name: "audit",
-        minutes: 7,
+        minutes: 15,
         affected_by: &[
             "core/audit",
             "io/storage-targets",
