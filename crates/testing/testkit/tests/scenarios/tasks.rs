@@ -54,7 +54,7 @@ const CHANGES: &str = "policy put p wide; policy put p narrow; policy attach p -
     alias delete second; key tag set orders a=b c=d; key tag remove orders a; key enable bills; key policy put orders key; \
     grant create orders --user root2 --operation Encrypt --operation Decrypt --context-equals a=b --retiring-principal root; \
     key enable-rotation orders --duration 900d; key disable-rotation orders; key schedule-deletion bills --duration 8d; \
-    identity-provider put https://127.0.0.1:9/a --audience a --audience b;  \
+    identity-provider put https://127.0.0.1:9/a --audience a --audience b; \
     audit retention set --max-age 30d; backup schedule set PLACE --keep 3; backup schedule run; backup schedule remove; \
     approval rule off";
 
