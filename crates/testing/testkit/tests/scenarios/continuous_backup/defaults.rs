@@ -79,12 +79,14 @@ mod extended {
             // This is tried even if the change has failed, because its outcome may be unknown.
             let blob = site.user().encrypt(&key, b"data", &[]).await;
             blobs.lock().unwrap().extend(blob);
+            // A refusal returns at once, so this bounds the load while the share is away.
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
 
     /// Takes the share away and brings it back, some times over. It may be away at the end.
     async fn disturb(share: &Path, away: &Path, mut random: Random, blobs: &Mutex<Vec<Vec<u8>>>) {
+        // The pauses choose the random moments of the faults. They wait for nothing.
         let pause = |random: &mut Random, most_ms| {
             tokio::time::sleep(Duration::from_millis(random.below(most_ms) as u64))
         };
@@ -101,7 +103,8 @@ mod extended {
                 fs::create_dir(share).unwrap();
             }
             if round == 2 {
-                // This gives the leader time to find the empty directory, and to fill it.
+                // The leader must have time to fill the empty directory. No state shows that it
+                // has not, so there is none to wait for.
                 tokio::time::sleep(Duration::from_secs(10)).await;
             }
             pause(&mut random, 2000).await;
