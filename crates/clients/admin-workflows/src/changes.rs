@@ -9,61 +9,6 @@ use strongroom_operations::Operation as Op;
 pub use self::complete::{CompletedChange, can_be_completed, complete, sets_removed_setting};
 use crate::{Calls, found, names, v1::*};
 
-/// The title template of each operation. A name in braces is replaced by that part of the change.
-/// Other operations use their own name, split into words.
-const CHANGE_TITLE_TEMPLATES: &[(Op, &str)] = &[
-    (Op::AcceptMigration, "Accept the list {code} of `strongroom cluster migration`"),
-    (Op::AddMember, "Add the node {node}"),
-    (Op::AddUserToGroup, "Add {principal} to the group {group}"),
-    (Op::AttachPolicy, "Give the policy {policy} to {principal}{group}"),
-    (Op::AttachRole, "Let {user} have tokens with the role {role}"),
-    (Op::CreateAccessKey, "Create an access key for {user}"),
-    (Op::CreateAlias, "Give the alias {alias} to the key {key}"),
-    (Op::CreateGrant, "Let {grantee} use the key {key}"),
-    (Op::CreateIdentityProvider, "Trust the identity provider {url}"),
-    (Op::CreatePolicy, "Create the policy {policy}"),
-    (Op::CreatePolicyVersion, "Add a version to the policy {policy}"),
-    (Op::CreateRole, "Create the role {role}"),
-    (Op::CreateToken, "Create a token with the role {role} for {user}"),
-    (Op::CreateUser, "Create the user {user} with these tags"),
-    (Op::DeleteAlias, "Delete the alias {alias}"),
-    (Op::DeleteImportedKeyMaterial, "Delete the imported material of the key {key}"),
-    (Op::DeleteInlinePolicy, "Delete the inline policy {policy} of {holder}"),
-    (Op::DeletePolicy, "Delete the policy {policy}"),
-    (Op::DeletePolicyVersion, "Delete version {version} of the policy {policy}"),
-    (Op::DeleteRole, "Delete {principal}"),
-    (Op::DeleteUser, "Delete the user {principal}"),
-    (Op::DetachPolicy, "Take the policy {policy} from {principal}{group}"),
-    (Op::DisableKeyRotation, "Stop rotating the key {key}"),
-    (Op::EnableKey, "Enable the key {key}"),
-    (Op::EnableKeyRotation, "Rotate the key {key} later"),
-    (Op::KmipDestroy, "Delete the KMIP object {object} of {user} after 30 days"),
-    (Op::PutInlinePolicy, "Set the inline policy {policy} of {holder}"),
-    (Op::PutKeyPolicy, "Change the policy of the key {key}"),
-    (Op::PutPolicy, "Set the policy {policy}"),
-    (Op::RemoveMember, "Remove the node {node}"),
-    (Op::RemoveUserFromGroup, "Remove {principal} from the group {group}"),
-    (
-        Op::RetireKeyVersions,
-        "Let the key {key} decrypt only with version {min_decryption_version} and later ones",
-    ),
-    (Op::ScheduleKeyDeletion, "Delete the key {key} after {waiting_period_in_days} days"),
-    (Op::SetCertificateLogin, "Let {user} sign in with a certificate"),
-    (Op::SetDefaultPolicyVersion, "Put version {version} of the policy {policy} in force"),
-    (Op::SetDigestRecording, "Set the recording of what the key {key} signs to {enabled}"),
-    (Op::SetIamPermissions, "Set IAM permissions to {enabled}"),
-    (Op::SetStrictPermissions, "Set strict permissions to {enabled}"),
-    (Op::TagPolicy, "Change the tags of the policy {policy}"),
-    (Op::TagResource, "Change the tags of the key {key} to these"),
-    (Op::Unlock, "Lift the lock-out of {person}"),
-    (Op::UntagResource, "Leave the key {key} only these tags"),
-    (Op::UpdateAccessKey, "Activate the access key {access_key_id}"),
-    (Op::UpdateAlias, "Move the alias {alias} to the key {key}"),
-    (Op::UpdateIdentityProvider, "Change the identity provider {url}"),
-    (Op::UpdateKmipObject, "{change}: the KMIP object {object} of {user}"),
-    (Op::UpdateRole, "Change the role {role}"),
-];
-
 /// A readable description of a pending change, for the person who approves it.
 pub struct PendingChangeDescription {
     /// One line that says what the change does.
@@ -105,9 +50,10 @@ pub async fn describe<C: Calls>(calls: &C, change: &PendingChange) -> PendingCha
         };
         parts.push((name.clone(), value));
     }
-    let title = match (operation, part(change, "required")) {
-        (Some(Op::SetApprovalRule), "true") => "Require a second person for changes".to_owned(),
-        (Some(Op::SetApprovalRule), _) => "Stop requiring a second person for changes".to_owned(),
+    let title = match operation {
+        Some(Op::SetApprovalRule) if part(change, "required") != "true" => {
+            "Stop requiring a second person for changes".to_owned()
+        }
         _ => title(&change.operation, &parts),
     };
     for (name, _) in parts.iter_mut().filter(|(name, _)| !name.starts_with("tag ")) {
@@ -131,11 +77,16 @@ pub async fn describe<C: Calls>(calls: &C, change: &PendingChange) -> PendingCha
     PendingChangeDescription { title, parts, diff }
 }
 
-/// Fills in the operation's title template with the values of `parts`.
+/// Fills in the operation's title with the values of `parts`. An operation of a later release gets
+/// its name, split into words.
 fn title(operation: &str, parts: &[(String, String)]) -> String {
-    let Some((_, template)) =
-        CHANGE_TITLE_TEMPLATES.iter().find(|(candidate, _)| candidate.name() == operation)
-    else {
+    let template = match Op::from_name(operation) {
+        // Nobody can request these any more, but 0.12.0 may have stored a pending change.
+        Some(Op::SetIamPermissions) => Some("Set IAM permissions to {enabled}"),
+        Some(Op::SetStrictPermissions) => Some("Set strict permissions to {enabled}"),
+        known => known.and_then(Op::approval).map(|approval| approval.title),
+    };
+    let Some(template) = template else {
         let word = |(at, c): (usize, char)| match at > 0 && c.is_uppercase() {
             true => format!(" {}", c.to_ascii_lowercase()),
             false => c.to_string(),
@@ -195,7 +146,7 @@ mod tests {
         let parts =
             [("policy", "{group}"), ("group", "clerks")].map(|(a, b)| (a.to_owned(), b.to_owned()));
         assert_eq!(title("AttachPolicy", &parts), "Give the policy {group} to clerks");
-        assert_eq!(title("SetAuditArchive", &[]), "Set audit archive");
+        assert_eq!(title("MoveAuditLog", &[]), "Move audit log");
     }
 
     #[test]

@@ -74,7 +74,7 @@ pub(crate) fn is_change(event: &Event) -> bool {
         SideEffect::BucketChange => changes_bucket(event),
         // The report's list of key operations already shows what was fetched.
         SideEffect::KnownMaterial => false,
-        SideEffect::Change
+        SideEffect::Change(..)
         | SideEffect::NewMaterial
         | SideEffect::Upkeep
         | SideEffect::Credential => true,

@@ -121,7 +121,7 @@ fn is_unchanged(decision: &Decision) -> bool {
     let operation = decision.event.operation();
     let is_plain_change = decision.event.kind() == AuditEventKind::Administration
         && decision.event.outcome() == LeafOutcome::Success
-        && operation.side_effects() == [SideEffect::Change]
+        && matches!(operation.side_effects(), [SideEffect::Change(..)])
         // For other calls, an earlier attempt of the same request may have made the change.
         && operation.call().is_some_and(|call| call.effect == CallEffect::Changes);
     // In these tables, only a date or a counter can differ if the properties are equal.

@@ -12,7 +12,7 @@ mod table;
 
 use std::{fmt, sync::LazyLock};
 
-pub use operations::{OperationRequirement, operation_requirement, required_actions};
+pub use operations::required_actions;
 pub use set::ActionSet;
 pub use table::Action;
 

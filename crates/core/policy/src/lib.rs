@@ -117,10 +117,7 @@ pub use access_paths::{
     AccessFact, PathOrigin, PolicyAccessPath, TracedAccessPath, find_access_paths,
     trace_access_paths,
 };
-pub use actions::{
-    AccessLevel, Action, ActionResourceType, ActionSet, OperationRequirement,
-    operation_requirement, required_actions,
-};
+pub use actions::{AccessLevel, Action, ActionResourceType, ActionSet, required_actions};
 pub use compact::compact_json;
 pub use decide::{ApplicablePolicies, NamedPolicy, PolicyRequest, decide};
 pub use document::{Effect, PolicyDocument, PolicyKind};

@@ -1,12 +1,14 @@
 //! The single table of all operations of the cluster and their gRPC calls.
 //!
 //! Each operation is one row of the table: its number in the audit log, its event kind, its side
-//! effects, who may request it, its call in `strongroom.v1`, and whether that call is safe to
-//! retry. No column has a default. Services, fronts, clients, feeds and reports read the table
-//! instead of keeping their own lists.
+//! effects, the key states that allow it, who may request it, with which policy actions and whose
+//! approval, its call in `strongroom.v1`, and whether that call is safe to retry. No column has a
+//! default. Services, fronts, clients, feeds and reports read the table instead of keeping their
+//! own lists (ADR 0118).
 
 mod call;
 mod cause;
+mod effects;
 mod operation;
 mod property;
 mod reason;
@@ -16,6 +18,7 @@ mod table;
 
 pub use call::{CallEffect, CallRouting, CallSpec, all_calls, find_call};
 pub use cause::{DenialKind, ErrorCause};
+pub use effects::{AccessEffect, KeyHandling, Undo};
 pub use property::{JournalProperty, ObjectKind};
 pub use reason::Reason;
 pub use role::Role;
@@ -70,7 +73,7 @@ impl AuditEventKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SideEffect {
     /// A change of permissions, of a setting, or of a key's state.
-    Change,
+    Change(AccessEffect, Undo),
     /// A new key, key version or KMIP object.
     NewMaterial,
     /// The cluster's own housekeeping, or a ceremony step that changes nothing on its own.
@@ -89,7 +92,10 @@ impl SideEffect {
     /// know, counts as a change.
     #[must_use]
     pub fn of_operation(operation: Option<Operation>) -> &'static [Self] {
-        operation.map_or(&[Self::Change], Operation::side_effects)
+        operation.map_or(
+            &[Self::Change(AccessEffect::MayRevoke, Undo::Journal)],
+            Operation::side_effects,
+        )
     }
 }
 
@@ -125,14 +131,23 @@ pub enum AllowedCallers {
     /// Callers whose token has one of these fixed roles, or whose policies allow the operation.
     Roles {
         roles: &'static [Role],
-        /// Whether the second-person rule can require approval. Some requests may be exempt, for
+        /// Set if the second-person rule can require approval. Some requests may be exempt, for
         /// example those that affect only the caller.
-        second_person: bool,
+        approval: Option<Approval>,
     },
     /// Share holders.
     Shares,
     /// No caller: only the cluster itself performs the operation.
     Cluster,
+}
+
+/// How a pending change of an operation is shown and completed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Approval {
+    /// The line that the approver reads. A name in braces stands for that part of the change.
+    pub title: &'static str,
+    /// Whether the request can be rebuilt from the parts of the change.
+    pub can_be_completed: bool,
 }
 
 /// Forces a rebuild when another checkout uses the same build directory (see `.cargo/config.toml`).

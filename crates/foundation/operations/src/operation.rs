@@ -3,7 +3,8 @@
 use std::{collections::HashMap, fmt, sync::LazyLock};
 
 use crate::{
-    AllowedCallers, AuditEventKind, AwsService, CallSpec, Role, SideEffect, table::Operation,
+    AccessEffect, AllowedCallers, Approval, AuditEventKind, AwsService, CallSpec, KeyHandling,
+    Role, SideEffect, Undo, table::Operation,
 };
 
 impl Operation {
@@ -11,10 +12,36 @@ impl Operation {
     #[must_use]
     pub fn can_change(self) -> bool {
         self.side_effects().iter().any(|side_effect| match side_effect {
-            SideEffect::Change | SideEffect::NewMaterial | SideEffect::BucketChange => true,
+            SideEffect::Change(..) | SideEffect::NewMaterial | SideEffect::BucketChange => true,
             SideEffect::Upkeep | SideEffect::Credential | SideEffect::KnownMaterial => false,
         })
     }
+
+    /// Returns how the operation affects access, or `None` if it makes no [`SideEffect::Change`].
+    #[must_use]
+    pub fn access_effect(self) -> Option<AccessEffect> {
+        self.change().map(|(access_effect, _)| access_effect)
+    }
+
+    /// Returns how the operation is undone, or `None` if it makes no [`SideEffect::Change`].
+    #[must_use]
+    pub fn undo(self) -> Option<Undo> {
+        self.change().map(|(_, undo)| undo)
+    }
+
+    fn change(self) -> Option<(AccessEffect, Undo)> {
+        self.side_effects().iter().find_map(|side_effect| match *side_effect {
+            SideEffect::Change(access_effect, undo) => Some((access_effect, undo)),
+            _ => None,
+        })
+    }
+
+    /// Returns what the operation does with an existing key.
+    #[must_use]
+    pub const fn key_handling(self) -> KeyHandling {
+        self.row().key_handling
+    }
+
     /// Returns the number that identifies the operation in audit leaves.
     #[must_use]
     pub const fn number(self) -> u16 {
@@ -66,7 +93,16 @@ impl Operation {
     /// Whether the second-person rule can require approval for the operation.
     #[must_use]
     pub const fn can_need_approval(self) -> bool {
-        matches!(self.row().who, AllowedCallers::Roles { second_person: true, .. })
+        self.approval().is_some()
+    }
+
+    /// Returns how a pending change is shown and completed, if the operation can need approval.
+    #[must_use]
+    pub const fn approval(self) -> Option<Approval> {
+        match self.row().who {
+            AllowedCallers::Roles { approval, .. } => approval,
+            AllowedCallers::Shares | AllowedCallers::Cluster => None,
+        }
     }
 
     /// Returns the gRPC call that requests the operation, if there is one.
@@ -122,7 +158,7 @@ mod tests {
         for operation in Operation::ALL {
             let Some(call) = operation.call() else { continue };
             let is_stored = |side_effect: &SideEffect| {
-                matches!(side_effect, SideEffect::Change | SideEffect::NewMaterial)
+                matches!(side_effect, SideEffect::Change(..) | SideEffect::NewMaterial)
             };
             match call.effect {
                 CallEffect::Reads => assert_eq!(operation.side_effects(), [], "{operation}"),
@@ -140,7 +176,7 @@ mod tests {
     fn an_unknown_operation_counts_as_a_change() {
         assert_eq!(
             SideEffect::of_operation(Operation::from_name("OfALaterRelease")),
-            [SideEffect::Change]
+            [SideEffect::Change(AccessEffect::MayRevoke, Undo::Journal)]
         );
     }
 

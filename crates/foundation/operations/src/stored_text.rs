@@ -70,9 +70,9 @@ pub mod journal {
 pub mod change_part {
     use std::str::FromStr;
 
-    /// Parses a numeric part. Returns 0 for other text, such as `none` and `all`.
+    /// Parses a part. Text of another form gives the default: `none` and `all` are the number 0.
     #[must_use]
-    pub fn parse_number<T: FromStr + Default>(value: &str) -> T {
+    pub fn parse_value<T: FromStr + Default>(value: &str) -> T {
         value.parse().unwrap_or_default()
     }
 

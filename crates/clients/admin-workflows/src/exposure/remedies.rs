@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use strongroom_operations::Operation as Op;
+use strongroom_operations::{Operation as Op, Undo};
 
 use super::{AuditLogSearch, SuspectedCompromise, request, trails::CredentialTrails, value};
 use crate::{
@@ -46,10 +46,7 @@ pub(super) async fn commands<C: Calls>(
         remedies.revoke_permission_of(event).await?;
     }
     remedies.sessions(search, suspicion, trails).await?;
-    for event in trails
-        .unjournaled_changes()
-        .filter(|event| events::has_operation(event, Op::CreateRole) && event.reason.is_empty())
-    {
+    for event in trails.unjournaled_changes().filter(|event| undo_of(event) == Undo::DeleteRole) {
         if remedies.principal_matches(value(event, "principal"), |_| true).await? {
             remedies.add("role delete", &[target_principal(event)]);
         }
@@ -61,6 +58,15 @@ pub(super) async fn commands<C: Calls>(
         .chain(undo.objects)
         .filter(|line| seen.insert(line.clone()))
         .collect())
+}
+
+/// Returns how to undo an event that has no entry in the journal.
+fn undo_of(event: &Event) -> Undo {
+    // The only refusal that leaves something behind is the one that stores a pending change.
+    if !event.reason.is_empty() {
+        return Undo::RejectChange;
+    }
+    events::operation(event).and_then(Op::undo).unwrap_or(Undo::Journal)
 }
 
 /// Returns the name of the role that a name, ARN or id refers to, or `None` if it is not a role.
@@ -246,23 +252,32 @@ impl<'a, C: Calls> RemedyCommandBuilder<'a, C> {
     async fn revoke_credential_of(&mut self, event: &Event) -> Result<(), C::Error> {
         let principal = value(event, "principal");
         let access_key = value(event, "access_key_id");
-        match events::operation(event) {
-            _ if !event.reason.is_empty() => {}
-            Some(Op::CreateToken | Op::RenewToken) => self.token(value(event, "token")),
-            Some(Op::CreateAccessKey) => self.revoke_access_key(access_key, principal).await?,
-            Some(Op::UpdateAccessKey) if request(event)["active"] == true => {
+        match undo_of(event) {
+            Undo::RevokeToken => self.token(value(event, "token")),
+            Undo::DeactivateAccessKey if request(event)["active"] != true => {}
+            Undo::DeactivateAccessKey | Undo::DeactivateNewAccessKey => {
                 self.revoke_access_key(access_key, principal).await?
             }
-            Some(Op::ReinstateCertificate) => {
+            Undo::RevokeCertificate => {
                 self.revoke_certificate(value(event, "certificate_id")).await?
             }
-            Some(Op::SetCertificateLogin)
+            Undo::EndCertificateLogin => {
                 if request(event)["allowed"] == true
-                    && self.principal_matches(principal, |user| user.certificate_login).await? =>
-            {
-                self.add("user certificate-login", &[target_principal(event), "off"]);
+                    && self.principal_matches(principal, |user| user.certificate_login).await?
+                {
+                    self.add("user certificate-login", &[target_principal(event), "off"]);
+                }
             }
-            _ => {}
+            // These are not about a credential, so their commands come later.
+            Undo::Journal
+            | Undo::RejectChange
+            | Undo::RevokeGrant
+            | Undo::DeleteInlinePolicy
+            | Undo::DetachPolicy
+            | Undo::RemoveFromGroup
+            | Undo::DeleteAuditFeed
+            | Undo::CancelKeyDeletion
+            | Undo::DeleteRole => {}
         }
         Ok(())
     }
@@ -294,8 +309,8 @@ impl<'a, C: Calls> RemedyCommandBuilder<'a, C> {
         let [principal, policy, group, name] =
             ["principal", "policy", "group", "name"].map(|name| value(event, name));
         let has = |names: &[String], name: &str| names.iter().any(|known| known == name);
-        match events::operation(event) {
-            _ if !event.reason.is_empty() || events::has_operation(event, Op::ApproveChange) => {
+        match undo_of(event) {
+            Undo::RejectChange => {
                 let id = event.detail.get("change").map_or("", String::as_str);
                 if self
                     .is_still_true(ListPendingChangesRequest::default(), |all| {
@@ -306,7 +321,7 @@ impl<'a, C: Calls> RemedyCommandBuilder<'a, C> {
                     self.add("approval reject", &[id]);
                 }
             }
-            Some(Op::CreateGrant) => {
+            Undo::RevokeGrant => {
                 let grant = value(event, "grant");
                 let request = ListGrantsRequest {
                     key_id: event.key_id.clone(),
@@ -317,8 +332,8 @@ impl<'a, C: Calls> RemedyCommandBuilder<'a, C> {
                     self.add("grant revoke", &[&event.key_id, grant]);
                 }
             }
-            Some(Op::PutInlinePolicy) => self.delete_inline_policy(event).await?,
-            Some(Op::AttachPolicy) if principal.is_empty() => {
+            Undo::DeleteInlinePolicy => self.delete_inline_policy(event).await?,
+            Undo::DetachPolicy if principal.is_empty() => {
                 let request = GetGroupRequest { group_name: group.to_owned() };
                 if self
                     .is_still_true(request, |found| {
@@ -329,34 +344,28 @@ impl<'a, C: Calls> RemedyCommandBuilder<'a, C> {
                     self.add(&format!("policy detach --group={}", shell_quote(group)), &[policy]);
                 }
             }
-            Some(Op::AttachPolicy)
-                if self
-                    .principal_matches(principal, |user| has(&user.policy_names, policy))
-                    .await? =>
-            {
-                self.add(
-                    &format!("policy detach --user={}", shell_quote(target_principal(event))),
-                    &[policy],
-                );
+            Undo::DetachPolicy => {
+                if self.principal_matches(principal, |user| has(&user.policy_names, policy)).await?
+                {
+                    let user = shell_quote(target_principal(event));
+                    self.add(&format!("policy detach --user={user}"), &[policy]);
+                }
             }
-            Some(Op::AddUserToGroup)
-                if self
-                    .principal_matches(principal, |user| has(&user.group_names, group))
-                    .await? =>
-            {
-                self.add("group remove", &[group, target_principal(event)]);
+            Undo::RemoveFromGroup => {
+                if self.principal_matches(principal, |user| has(&user.group_names, group)).await? {
+                    self.add("group remove", &[group, target_principal(event)]);
+                }
             }
-            Some(Op::CreateAuditFeed)
+            Undo::DeleteAuditFeed => {
+                let has_feed =
+                    |all: ListAuditFeedsResponse| all.feeds.iter().any(|feed| feed.name == name);
                 if value(event, "begins") != "where it is"
-                    && self
-                        .is_still_true(ListAuditFeedsRequest {}, |all| {
-                            all.feeds.iter().any(|feed| feed.name == name)
-                        })
-                        .await? =>
-            {
-                self.add("audit feed delete", &[name]);
+                    && self.is_still_true(ListAuditFeedsRequest {}, has_feed).await?
+                {
+                    self.add("audit feed delete", &[name]);
+                }
             }
-            Some(Op::ScheduleKeyDeletion) => {
+            Undo::CancelKeyDeletion => {
                 let request = DescribeKeyRequest { key_id: event.key_id.clone() };
                 if self
                     .is_still_true(request, |found| {
@@ -367,7 +376,14 @@ impl<'a, C: Calls> RemedyCommandBuilder<'a, C> {
                     self.add("key cancel-deletion", &[&event.key_id]);
                 }
             }
-            _ => {}
+            // Credentials were revoked earlier, and a role is deleted after its sessions.
+            Undo::Journal
+            | Undo::RevokeToken
+            | Undo::DeactivateAccessKey
+            | Undo::DeactivateNewAccessKey
+            | Undo::RevokeCertificate
+            | Undo::EndCertificateLogin
+            | Undo::DeleteRole => {}
         }
         Ok(())
     }

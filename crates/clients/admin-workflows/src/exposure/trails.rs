@@ -291,7 +291,7 @@ impl CredentialTrails {
                 return self.add("", Some(value(event, "certificate_id")), event.committed_ms);
             }
             // Any other change may have given somebody access to its key or principal.
-            other if SideEffect::of_operation(other).contains(&SideEffect::Change) => {
+            other if other.is_none_or(|operation| operation.access_effect().is_some()) => {
                 return self.open(event);
             }
             _ => return,

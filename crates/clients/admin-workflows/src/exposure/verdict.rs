@@ -152,7 +152,7 @@ impl<C: Calls> ExposureInvestigation<'_, C> {
                     SideEffect::Upkeep => continue,
                     _ if has_entry => continue,
                     SideEffect::Credential => "the cluster can't end this credential",
-                    SideEffect::Change | SideEffect::BucketChange | SideEffect::NewMaterial => {
+                    SideEffect::Change(..) | SideEffect::BucketChange | SideEffect::NewMaterial => {
                         "its earlier values are not known"
                     }
                 };

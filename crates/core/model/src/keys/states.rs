@@ -3,7 +3,7 @@
 //! A single table covers every operation on an existing key (AWS KMS Developer Guide, "Key states
 //! of KMS keys"). `docs/key-states.md` shows it.
 
-use strongroom_audit::{AuditEventKind, Operation};
+use strongroom_operations::{KeyHandling, Operation};
 
 use crate::{
     errors::Refusal,
@@ -27,45 +27,16 @@ pub enum KeyStateRule {
 #[must_use]
 pub fn state_rules(operation: Operation) -> Option<[KeyStateRule; KeyState::ALL.len()]> {
     use KeyStateRule::{Allowed as A, Disabled as D, Invalid as I};
-    use Operation as Op;
-    Some(match operation {
-        Op::GenerateRandom => return None,
-        operation if operation.is_kmip_operation() => return None,
-        Op::DescribeKey
-        | Op::GetKeyLastUsage
-        | Op::GetKeyRotationStatus
-        | Op::ListKeyRotations
-        | Op::DeleteAlias
-        | Op::ListAliases
-        | Op::ListResourceTags
-        | Op::GetKeyPolicy
-        | Op::ListKeyPolicies
-        | Op::PutKeyPolicy
-        | Op::SetDigestRecording
-        | Op::RetireKeyVersions
-        | Op::ListGrants
-        | Op::RetireGrant
-        | Op::RevokeGrant => [A, A, A, A, A],
-        Op::CreateGrant => [A, D, I, I, A],
-        Op::UpdateKeyDescription
-        | Op::CreateAlias
-        | Op::UpdateAlias
-        | Op::TagResource
-        | Op::UntagResource
-        | Op::ForgetRegion => [A, A, I, A, A],
-        Op::EnableKey | Op::DisableKey => [A, A, I, I, I],
-        Op::ScheduleKeyDeletion => [A, A, I, A, A],
-        Op::CancelKeyDeletion => [I, I, A, I, I],
-        Op::GetParametersForImport | Op::ImportKeyMaterial => [A, A, I, A, I],
-        Op::DeleteImportedKeyMaterial => [A, A, A, A, I],
-        Op::GetPublicKey
-        | Op::EnableKeyRotation
-        | Op::DisableKeyRotation
-        | Op::RotateKeyOnDemand
-        | Op::ReplicateKey
-        | Op::UpdatePrimaryRegion => [A, D, I, I, I],
-        operation if operation.kind() == AuditEventKind::Use => [A, D, I, I, I],
-        _ => return None,
+    Some(match operation.key_handling() {
+        KeyHandling::NoKey => return None,
+        KeyHandling::AnyState => [A, A, A, A, A],
+        KeyHandling::UsesKey => [A, D, I, I, I],
+        KeyHandling::GrantsKey => [A, D, I, I, A],
+        KeyHandling::EditsKey | KeyHandling::SchedulesDeletion => [A, A, I, A, A],
+        KeyHandling::EnablesKey | KeyHandling::DisablesKey => [A, A, I, I, I],
+        KeyHandling::CancelsDeletion => [I, I, A, I, I],
+        KeyHandling::PreparesImport | KeyHandling::ImportsMaterial => [A, A, I, A, I],
+        KeyHandling::DeletesMaterial => [A, A, A, A, I],
     })
 }
 
@@ -74,19 +45,24 @@ pub fn state_rules(operation: Operation) -> Option<[KeyStateRule; KeyState::ALL.
 /// needs, and a key that an administrator disabled stays disabled.
 #[must_use]
 pub const fn state_after(operation: Operation, before: KeyState) -> Option<KeyState> {
-    match operation {
-        Operation::ImportKeyMaterial => match before {
+    match operation.key_handling() {
+        KeyHandling::ImportsMaterial => match before {
             KeyState::Disabled => Some(KeyState::Disabled),
             _ => Some(KeyState::Enabled),
         },
-        Operation::DeleteImportedKeyMaterial => match before {
+        KeyHandling::DeletesMaterial => match before {
             KeyState::Enabled | KeyState::Disabled => Some(KeyState::PendingImport),
             _ => None,
         },
-        Operation::EnableKey => Some(KeyState::Enabled),
-        Operation::DisableKey | Operation::CancelKeyDeletion => Some(KeyState::Disabled),
-        Operation::ScheduleKeyDeletion => Some(KeyState::PendingDeletion),
-        _ => None,
+        KeyHandling::EnablesKey => Some(KeyState::Enabled),
+        KeyHandling::DisablesKey | KeyHandling::CancelsDeletion => Some(KeyState::Disabled),
+        KeyHandling::SchedulesDeletion => Some(KeyState::PendingDeletion),
+        KeyHandling::NoKey
+        | KeyHandling::AnyState
+        | KeyHandling::UsesKey
+        | KeyHandling::GrantsKey
+        | KeyHandling::EditsKey
+        | KeyHandling::PreparesImport => None,
     }
 }
 

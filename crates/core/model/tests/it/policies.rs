@@ -384,21 +384,6 @@ fn the_simulation_agrees_with_the_decision_and_names_the_statement() {
     assert_eq!(by_role[0].reason, "denied: the role auditor does not allow GenerateDataKey");
 }
 
-/// The managed policies of the roles were compared with this file.
-#[test]
-fn the_fixed_roles_are_those_that_the_managed_policies_describe() {
-    let table = include_str!("../../../policy/testdata/roles.txt");
-    let rows = table.lines().filter(|line| !line.starts_with('#'));
-    let mut rows: Vec<_> = rows.filter_map(|line| line.split_once(" | ")).collect();
-    for operation in Operation::ALL {
-        let roles: Vec<_> = operation.allowed_roles().iter().map(|role| role.name()).collect();
-        let row = rows.iter().position(|(name, _)| *name == operation.name());
-        let expected = row.map(|at| rows.remove(at).1).unwrap_or_default();
-        assert_eq!(roles.join(" "), expected, "{operation}");
-    }
-    assert_eq!(rows, []);
-}
-
 #[test]
 fn ids_of_nobody_are_no_users() {
     let (mut world, root) = World::new();

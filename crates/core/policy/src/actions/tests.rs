@@ -38,8 +38,10 @@ fn every_operation_of_aws_kms_needs_actions_of_kms() {
     assert_eq!(operations.len(), 56);
     let mut left = ActionSet::matching("kms:*");
     for operation in operations {
-        let Some(OperationRequirement::Actions(actions)) = operation_requirement(operation) else {
-            panic!("{operation}")
+        // The operations on custom key stores are not supported, but policies may name them.
+        let actions = match Operation::from_name(operation) {
+            Some(supported) => required_actions(supported).to_vec(),
+            None => vec![Action::from_name(&format!("kms:{operation}")).expect(operation)],
         };
         assert!(actions.iter().all(|action| action.name().starts_with("kms:")), "{operation}");
         left = left.iter().filter(|action| !actions.contains(action)).collect();
@@ -48,30 +50,33 @@ fn every_operation_of_aws_kms_needs_actions_of_kms() {
     assert_eq!(left.iter().collect::<Vec<_>>(), [Action::SynchronizeMultiRegionKey]);
 }
 
-#[test]
-fn every_operation_of_the_cluster_has_its_needs() {
-    for operation in Operation::ALL {
-        let name = operation.name();
-        assert!(
-            operation_requirement(name).is_some(),
-            "the operation {name} has no row in the table of actions"
-        );
-    }
-    assert_eq!(operation_requirement("GetEverything"), None);
-}
-
+/// Otherwise a document that denies `kms:Decrypt` would still permit `DecryptBatch`.
 #[test]
 fn an_operation_on_several_items_needs_the_action_for_one() {
-    for (several, one) in [
-        ("DecryptBatch", "Decrypt"),
-        ("EncryptBatch", "Encrypt"),
-        ("GenerateDataKeys", "GenerateDataKey"),
-        ("GenerateMacBatch", "GenerateMac"),
-        ("SignBatch", "Sign"),
-        ("VerifyBatch", "Verify"),
-    ] {
-        assert_eq!(operation_requirement(several), operation_requirement(one), "{several}");
+    assert_eq!(required_actions(Operation::DecryptBatch), [Action::Decrypt]);
+    for operation in Operation::ALL {
+        let single = operation.single_operation();
+        assert_eq!(required_actions(*operation), required_actions(single), "{operation}");
     }
+}
+
+/// A row that was copied from another one must not keep that row's action.
+#[test]
+fn an_operation_needs_the_action_that_has_its_name() {
+    let mut checked = 0;
+    for operation in Operation::ALL.iter().filter(|row| !required_actions(**row).is_empty()) {
+        let names = match operation.name().strip_prefix("Kmip") {
+            Some(name) => vec![format!("kmip:{name}")],
+            None => {
+                ["kms", "strongroom", "sts"].map(|service| format!("{service}:{operation}")).into()
+            }
+        };
+        if let Some(action) = names.iter().find_map(|name| Action::from_name(name)) {
+            assert_eq!(required_actions(*operation), [action], "{operation}");
+            checked += 1;
+        }
+    }
+    assert!(checked > 100, "{checked}");
 }
 
 #[test]

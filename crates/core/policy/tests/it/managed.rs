@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use strongroom_operations::{Operation, Role};
 use strongroom_policy::{
     Action, ActionResourceType, ApplicablePolicies, BuiltInPolicy, MANAGED, NamedPolicy,
-    OperationRequirement, PolicyCaller, PolicyDecision, PolicyDocument, PolicyKind, PolicyRequest,
-    check_key_policy_lockout, decide, default_key_policy, operation_requirement,
+    PolicyCaller, PolicyDecision, PolicyDocument, PolicyKind, PolicyRequest,
+    check_key_policy_lockout, decide, default_key_policy, required_actions,
 };
 
 use crate::common::Facts;
@@ -43,20 +44,20 @@ fn allows(managed: &BuiltInPolicy, action: Action) -> bool {
 
 #[test]
 fn a_role_as_a_policy_has_exactly_the_rights_of_the_role() {
-    let table = include_str!("../../testdata/roles.txt");
-    let rows: Vec<_> = table.lines().filter_map(|line| line.split_once(" | ")).skip(1).collect();
-    assert_eq!(rows.len(), 173);
-    for (role, name) in
-        [("administrator", "AdministratorRole"), ("user", "UserRole"), ("auditor", "AuditorRole")]
-    {
+    for (role, name) in [
+        (Role::Administrator, "AdministratorRole"),
+        (Role::User, "UserRole"),
+        (Role::Auditor, "AuditorRole"),
+    ] {
         let managed = BuiltInPolicy::find(name).unwrap();
         let mut allowed = BTreeSet::<Action>::new();
-        for (operation, roles) in &rows {
-            let Some(OperationRequirement::Actions(actions)) = operation_requirement(operation)
-            else {
-                panic!("{operation}")
-            };
-            let expected = roles.split(' ').any(|own| own == role);
+        for operation in Operation::ALL {
+            let actions = required_actions(*operation);
+            let expected = operation.allowed_roles().contains(&role);
+            if actions.is_empty() {
+                assert!(!expected, "{role}: {operation}");
+                continue;
+            }
             let found = actions.iter().all(|action| allows(managed, *action));
             assert_eq!(found, expected, "{role}: {operation}");
             allowed.extend(actions.iter().filter(|_| expected));

@@ -77,7 +77,7 @@ fn describe_overdue_event(
     )? {
         let leaf = AuditLeaf::decode(&stored.leaf)?;
         let changes =
-            |trace: &SideEffect| matches!(trace, SideEffect::Change | SideEffect::NewMaterial);
+            |trace: &SideEffect| matches!(trace, SideEffect::Change(..) | SideEffect::NewMaterial);
         let is_change = leaf.outcome == LeafOutcome::Success
             && leaf.operation.side_effects().iter().any(changes);
         let allowed_ms = match (scheduled.progress.is_copying_log(), is_change) {

@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use strongroom_audit::{AuditFact, AuditLeaf, FactName, LeafOutcome, Operation};
 use strongroom_base::{AuditSequence, KeyId};
 use strongroom_model::{ClusterInfo, EventView, RowTable, journal};
-use strongroom_operations::{JournalProperty, SideEffect};
+use strongroom_operations::{AccessEffect, JournalProperty, SideEffect};
 use strongroom_state::{ScanOrder, StoredRow, TablesReader, window};
 use strongroom_storage::StateView;
 use strongroom_store_proto::store::PlainName;
@@ -84,8 +84,8 @@ pub(super) fn add_to_preview(
                 .and_modify(|it: &mut u32| *it = version.min(*it))
                 .or_insert(version);
         }
-        // Any change can revoke access: a tag can meet a condition, and a group can have a `Deny`.
-        if side_effects.contains(&SideEffect::Change) {
+        // Count every change, because nearly any can revoke access.
+        if leaf.operation.access_effect().is_some() {
             preview.lost_revocation_count += 1;
             let listed = changes.entry(leaf.operation).or_default();
             listed.extend((listed.len() < LISTED_CHANGES_MAX).then_some(sequence));
@@ -189,63 +189,13 @@ fn each_success(
     Ok(())
 }
 
-/// How an operation affects access, in the order in which a preview lists changes.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum AccessEffect {
-    Revokes,
-    MayRevoke,
-    OnlyGives,
-}
-
-impl AccessEffect {
-    fn of(operation: Operation) -> Self {
-        use Operation as Op;
-        match operation {
-            Op::LockOut
-            | Op::RevokeToken
-            | Op::RevokeSessions
-            | Op::RevokeCertificate
-            | Op::RevokeGrant
-            | Op::RetireGrant
-            | Op::UpdateAccessKey
-            | Op::DeleteAccessKey
-            | Op::DeleteUser
-            | Op::DeleteRole
-            | Op::DeleteIdentityProvider
-            | Op::DetachRole
-            | Op::DetachPolicy
-            | Op::DeleteInlinePolicy
-            | Op::RemoveUserFromGroup
-            | Op::DisableKey
-            | Op::ScheduleKeyDeletion
-            | Op::DeleteKey
-            | Op::DeleteImportedKeyMaterial
-            | Op::RetireKeyVersions
-            | Op::KmipRevoke
-            | Op::KmipDestroy
-            | Op::RemoveMember
-            | Op::RemoveUnsealer
-            | Op::Rekey => Self::Revokes,
-            Op::CreateGrant
-            | Op::CreateToken
-            | Op::CreateAccessKey
-            | Op::CreateUser
-            | Op::CreateRole
-            | Op::CreateGroup
-            | Op::CreatePolicy
-            | Op::EnableKey => Self::OnlyGives,
-            _ => Self::MayRevoke,
-        }
-    }
-}
-
 /// Returns the changes to list, revocations first. The operations take turns, so that many changes of
 /// one kind can't hide another.
 fn select_changes(changes: BTreeMap<Operation, Vec<AuditSequence>>) -> Vec<AuditSequence> {
     let mut all = Vec::new();
     for (operation, sequences) in changes {
-        let effect = AccessEffect::of(operation);
-        let is_addition = effect == AccessEffect::OnlyGives;
+        let effect = operation.access_effect();
+        let is_addition = effect == Some(AccessEffect::OnlyGives);
         all.extend(
             sequences.into_iter().enumerate().map(|(turn, it)| (is_addition, turn, effect, it)),
         );
