@@ -2,7 +2,7 @@
 //! has it decided and committed, and converts the result to a response message.
 
 #[macro_use]
-mod serve;
+mod handler;
 
 mod access;
 mod audit;
@@ -15,11 +15,8 @@ mod iam;
 mod keys;
 mod kmip;
 mod markers;
-mod migration;
 mod objects;
-mod overview;
 mod policies;
-mod risks;
 mod scan;
 mod seal;
 mod ssh;

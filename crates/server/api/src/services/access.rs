@@ -1,15 +1,15 @@
 //! The gRPC service `strongroom.v1.Access`: fixed roles, tokens, access keys and sessions.
 
 mod locks;
-pub(super) mod web_identity;
+mod web_identity;
 
 use std::sync::Arc;
 
 use strongroom_audit::Operation;
 use strongroom_base::{TokenId, limits};
 use strongroom_model::{
-    self as model, AccessKeyView, AssumeRole, CreateToken, GetSessionToken, NewSession,
-    PrincipalReference, RevokeToken, RowTable, SessionLabels, SessionName, TokenView,
+    self as model, AccessKeyView, AssumeRole, CreateToken, GetSessionToken, NewSession, Refusal,
+    RevokeToken, RowTable, SessionLabels, SessionName, TokenView,
 };
 use strongroom_node::{
     commit::{
@@ -22,10 +22,12 @@ use strongroom_node::{
 };
 use strongroom_oidc::ProviderKeyCache;
 use strongroom_wire::v1;
-use tonic::{Request, Response, Status};
+use tonic::{Extensions, Status};
 
 use super::{
     convert::{enum_from_wire, parse_page_limit, parse_tags},
+    handler::HandlerError,
+    policies::parse_principal,
     scan::{ScopedListRequest, TablePageScan},
 };
 
@@ -72,13 +74,9 @@ fn fixed_role_to_wire(role: model::Role) -> i32 {
     i32::try_from(role.number()).unwrap_or_default()
 }
 
-fn refusal_to_status(refusal: model::Refusal) -> Status {
-    errors::refused(&refusal)
-}
-
 /// Validates the `session_name` field of a request to assume a role.
-fn parse_session_name(text: &str) -> Result<SessionName, Status> {
-    SessionName::new("session_name", text).map_err(refusal_to_status)
+fn parse_session_name(text: &str) -> Result<SessionName, Refusal> {
+    SessionName::new("session_name", text)
 }
 
 /// Adds session policies and labels to an `AssumeRole` request.
@@ -86,11 +84,8 @@ fn with_session_limits(
     assume_role: AssumeRole,
     policy_arns: Vec<String>,
     labels: SessionLabels,
-) -> Result<AssumeRole, Status> {
-    Ok(assume_role
-        .with_session_policies(policy_arns)
-        .map_err(refusal_to_status)?
-        .with_labels(labels))
+) -> Result<AssumeRole, Refusal> {
+    Ok(assume_role.with_session_policies(policy_arns)?.with_labels(labels))
 }
 
 /// Converts a new session, including its secret credentials, to the response for its caller.
@@ -109,11 +104,6 @@ fn session_response(session: NewSession) -> v1::AssumeRoleResponse {
     }
 }
 
-/// Parses a request's `principal` field, which identifies a user or role.
-fn parse_principal(text: &str) -> Result<PrincipalReference, Status> {
-    PrincipalReference::parse("principal", text).map_err(refusal_to_status)
-}
-
 fn parse_token_id(field: &'static str, text: &str) -> Result<TokenId, Status> {
     text.parse().map_err(|_| errors::invalid_argument(field, "must be the UUID of a token"))
 }
@@ -125,35 +115,32 @@ impl AccessService {
     /// name is new.
     async fn create_token(
         &self,
-        request: Request<v1::CreateTokenRequest>,
-    ) -> Result<Response<v1::CreateTokenResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        let request = request.into_inner();
+        caller: UnverifiedCaller,
+        request: v1::CreateTokenRequest,
+    ) -> Result<v1::CreateTokenResponse, HandlerError> {
         let validated = CreateToken::new(
             &request.principal_name,
             enum_from_wire(request.role),
             request.ttl_seconds,
-        )
-        .map_err(refusal_to_status)?
+        )?
         .reusing_name(request.reuse_name);
         let created = commit(&self.core, &caller, RequestEffect::Create, |ctx, by, entropy| {
             model::create_token(ctx, by, &validated, entropy)
         })
         .await?;
-        Ok(Response::new(v1::CreateTokenResponse {
+        Ok(v1::CreateTokenResponse {
             token: created.token.expose_text().expose().to_owned(),
             metadata: Some(token_metadata_message(&created.view)),
             principal_created: created.is_of_new_user,
-        }))
+        })
     }
 
     /// Handles `ListTokens`: returns a page of the login tokens' metadata, without their secrets.
     async fn list_tokens(
         &self,
-        request: Request<v1::ListTokensRequest>,
-    ) -> Result<Response<v1::ListTokensResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        let request = request.into_inner();
+        caller: UnverifiedCaller,
+        request: v1::ListTokensRequest,
+    ) -> Result<v1::ListTokensResponse, HandlerError> {
         let limit =
             parse_page_limit(request.limit, limits::KEYS_PAGE_DEFAULT, limits::TOKENS_PAGE_MAX)?;
         let list = ScopedListRequest {
@@ -170,96 +157,91 @@ impl AccessService {
                 })
             })
             .await?;
-        Ok(Response::new(v1::ListTokensResponse { tokens, next_marker }))
+        Ok(v1::ListTokensResponse { tokens, next_marker })
     }
 
     /// Handles `RenewToken`: replaces the caller's token with one that the caller has generated,
     /// with the same rights and expiry.
     async fn renew_token(
         &self,
-        request: Request<v1::RenewTokenRequest>,
-    ) -> Result<Response<v1::RenewTokenResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        let new = emergency::parse_new_token(request.into_inner().new_token)?;
+        caller: UnverifiedCaller,
+        request: v1::RenewTokenRequest,
+    ) -> Result<v1::RenewTokenResponse, HandlerError> {
+        let new = emergency::parse_new_token(request.new_token)?;
         let view = commit(&self.core, &caller, RequestEffect::Change, |ctx, by, entropy| {
             model::renew_token(ctx, by, &new, entropy)
         })
         .await?;
-        Ok(Response::new(v1::RenewTokenResponse { metadata: Some(token_metadata_message(&view)) }))
+        Ok(v1::RenewTokenResponse { metadata: Some(token_metadata_message(&view)) })
     }
 
     /// Handles `RevokeToken`: revokes one login token, or those of a fixed role.
     async fn revoke_token(
         &self,
-        request: Request<v1::RevokeTokenRequest>,
-    ) -> Result<Response<v1::RevokeTokenResponse>, Status> {
+        caller: UnverifiedCaller,
+        request: v1::RevokeTokenRequest,
+    ) -> Result<v1::RevokeTokenResponse, HandlerError> {
         use v1::revoke_token_request::Target;
-        let caller = UnverifiedCaller::from_request(&request)?;
-        let validated = match request.into_inner().target {
+        let validated = match request.target {
             Some(Target::TokenId(id)) => RevokeToken::One(parse_token_id("token_id", &id)?),
-            Some(Target::Role(role)) => RevokeToken::Role(
-                model::parse_fixed_role(enum_from_wire(role)).map_err(refusal_to_status)?,
-            ),
-            None => return Err(errors::invalid_argument("target", "is required")),
+            Some(Target::Role(role)) => {
+                RevokeToken::Role(model::parse_fixed_role(enum_from_wire(role))?)
+            }
+            None => return Err(errors::invalid_argument("target", "is required").into()),
         };
         commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
             model::revoke_token(ctx, by, validated)
         })
         .await?;
-        Ok(Response::new(v1::RevokeTokenResponse {}))
+        Ok(v1::RevokeTokenResponse {})
     }
 
     /// Handles `AttachRole`: gives a principal a fixed role, such as administrator or auditor.
     async fn attach_role(
         &self,
-        request: Request<v1::AttachRoleRequest>,
-    ) -> Result<Response<v1::AttachRoleResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        let request = request.into_inner();
+        caller: UnverifiedCaller,
+        request: v1::AttachRoleRequest,
+    ) -> Result<v1::AttachRoleResponse, HandlerError> {
         let principal = parse_principal(&request.principal)?;
-        let role =
-            model::parse_fixed_role(enum_from_wire(request.role)).map_err(refusal_to_status)?;
+        let role = model::parse_fixed_role(enum_from_wire(request.role))?;
         commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
             model::attach_role(ctx, by, &principal, role)
         })
         .await?;
-        Ok(Response::new(v1::AttachRoleResponse { unchanged: caller.changed_nothing() }))
+        Ok(v1::AttachRoleResponse { unchanged: caller.changed_nothing() })
     }
 
     /// Handles `DetachRole`: takes a fixed role from a principal, so that its tokens for that role
     /// stop working.
     async fn detach_role(
         &self,
-        request: Request<v1::DetachRoleRequest>,
-    ) -> Result<Response<v1::DetachRoleResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        let request = request.into_inner();
+        caller: UnverifiedCaller,
+        request: v1::DetachRoleRequest,
+    ) -> Result<v1::DetachRoleResponse, HandlerError> {
         let principal = parse_principal(&request.principal)?;
-        let role =
-            model::parse_fixed_role(enum_from_wire(request.role)).map_err(refusal_to_status)?;
+        let role = model::parse_fixed_role(enum_from_wire(request.role))?;
         commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
             model::detach_role(ctx, by, &principal, role)
         })
         .await?;
-        Ok(Response::new(v1::DetachRoleResponse { unchanged: caller.changed_nothing() }))
+        Ok(v1::DetachRoleResponse { unchanged: caller.changed_nothing() })
     }
 
     /// Handles `WhoAmI`: returns the caller's identity and credentials. Also audits a login to the
     /// web console.
     async fn who_am_i(
         &self,
-        request: Request<v1::WhoAmIRequest>,
-    ) -> Result<Response<v1::WhoAmIResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        let is_login =
-            request.extensions().get::<strongroom_server_common::ConsoleLogin>().is_some();
+        (caller, extensions): (UnverifiedCaller, Extensions),
+        _: v1::WhoAmIRequest,
+    ) -> Result<v1::WhoAmIResponse, HandlerError> {
+        let is_login = extensions.get::<strongroom_server_common::ConsoleLogin>().is_some();
         if is_login {
             commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
                 Ok(model::record_console_login(ctx, by))
             })
             .await?;
         }
-        let rights = request.extensions().get::<strongroom_server_common::DeniedOperationsQuery>();
+        let rights = extensions.get::<strongroom_server_common::DeniedOperationsQuery>();
         let key = super::convert::parse_optional_key("key_id", rights.map_or("", |it| &it.key_id))?;
         let response = read(&self.core, &caller, Operation::WhoAmI, None, |ctx, by| {
             if let Some(rights) = rights {
@@ -281,16 +263,16 @@ impl AccessService {
             }))
         })
         .await?;
-        Ok(Response::new(response))
+        Ok(response)
     }
 
     /// Handles `CreateAccessKey`: creates an AWS-style access key id and secret for a user.
     async fn create_access_key(
         &self,
-        request: Request<v1::CreateAccessKeyRequest>,
-    ) -> Result<Response<v1::CreateAccessKeyResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        let user = parse_principal(&request.into_inner().principal)?;
+        caller: UnverifiedCaller,
+        request: v1::CreateAccessKeyRequest,
+    ) -> Result<v1::CreateAccessKeyResponse, HandlerError> {
+        let user = parse_principal(&request.principal)?;
         let (key, created) =
             commit(&self.core, &caller, RequestEffect::Create, |ctx, by, entropy| {
                 let decided = match &*self.core.config.fixed_keys.access_key.lock() {
@@ -307,66 +289,63 @@ impl AccessService {
                 Ok(decided.map(|key| (key, ctx.node_time)))
             })
             .await?;
-        Ok(Response::new(v1::CreateAccessKeyResponse {
+        Ok(v1::CreateAccessKeyResponse {
             created_ms: created.0,
             access_key_id: key.id.to_string(),
             secret_access_key: key.secret.expose().to_owned(),
             token: key.expose_text().expose().to_owned(),
-        }))
+        })
     }
 
     async fn list_access_keys(
         &self,
-        request: Request<v1::ListAccessKeysRequest>,
-    ) -> Result<Response<v1::ListAccessKeysResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        let user = parse_principal(&request.into_inner().principal)?;
+        caller: UnverifiedCaller,
+        request: v1::ListAccessKeysRequest,
+    ) -> Result<v1::ListAccessKeysResponse, HandlerError> {
+        let user = parse_principal(&request.principal)?;
         let keys = read(&self.core, &caller, Operation::ListAccessKeys, None, |ctx, by| {
             model::list_access_keys(ctx, by, &user)
         })
         .await?;
         let access_keys = keys.into_iter().map(access_key_metadata).collect();
-        Ok(Response::new(v1::ListAccessKeysResponse { access_keys }))
+        Ok(v1::ListAccessKeysResponse { access_keys })
     }
 
     /// Handles `UpdateAccessKey`: activates or deactivates a user's access key.
     async fn update_access_key(
         &self,
-        request: Request<v1::UpdateAccessKeyRequest>,
-    ) -> Result<Response<v1::UpdateAccessKeyResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        let v1::UpdateAccessKeyRequest { access_key_id, active } = request.into_inner();
-        let id = model::parse_access_key_id("access_key_id", &access_key_id)
-            .map_err(refusal_to_status)?;
+        caller: UnverifiedCaller,
+        request: v1::UpdateAccessKeyRequest,
+    ) -> Result<v1::UpdateAccessKeyResponse, HandlerError> {
+        let v1::UpdateAccessKeyRequest { access_key_id, active } = request;
+        let id = model::parse_access_key_id("access_key_id", &access_key_id)?;
         commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
             model::set_access_key_active(ctx, by, id, active)
         })
         .await?;
-        Ok(Response::new(v1::UpdateAccessKeyResponse { unchanged: caller.changed_nothing() }))
+        Ok(v1::UpdateAccessKeyResponse { unchanged: caller.changed_nothing() })
     }
 
     async fn delete_access_key(
         &self,
-        request: Request<v1::DeleteAccessKeyRequest>,
-    ) -> Result<Response<v1::DeleteAccessKeyResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        let id = model::parse_access_key_id("access_key_id", &request.into_inner().access_key_id)
-            .map_err(refusal_to_status)?;
+        caller: UnverifiedCaller,
+        request: v1::DeleteAccessKeyRequest,
+    ) -> Result<v1::DeleteAccessKeyResponse, HandlerError> {
+        let id = model::parse_access_key_id("access_key_id", &request.access_key_id)?;
         commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
             model::delete_access_key(ctx, by, id)
         })
         .await?;
-        Ok(Response::new(v1::DeleteAccessKeyResponse {}))
+        Ok(v1::DeleteAccessKeyResponse {})
     }
 
     /// Handles `AssumeRole`: returns temporary credentials for an IAM role whose trust policy
     /// admits the caller, as AWS STS does.
     async fn assume_role(
         &self,
-        request: Request<v1::AssumeRoleRequest>,
-    ) -> Result<Response<v1::AssumeRoleResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        let request = request.into_inner();
+        caller: UnverifiedCaller,
+        request: v1::AssumeRoleRequest,
+    ) -> Result<v1::AssumeRoleResponse, HandlerError> {
         let name = parse_session_name(&request.session_name)?;
         let validated = AssumeRole::new(
             &request.role,
@@ -374,11 +353,9 @@ impl AccessService {
             request.duration_seconds,
             request.external_id,
             request.policy,
-        )
-        .map_err(refusal_to_status)?;
+        )?;
         let (keys, source) = (request.transitive_tag_keys, request.source_identity);
-        let labels = SessionLabels::new(&parse_tags(request.tags)?, &keys, &source)
-            .map_err(refusal_to_status)?;
+        let labels = SessionLabels::new(&parse_tags(request.tags)?, &keys, &source)?;
         let validated = with_session_limits(validated, request.policy_arns, labels)?;
         // Use `RequestEffect::Schedule`, because the session's lifetime is counted from the current
         // time.
@@ -386,35 +363,21 @@ impl AccessService {
             model::assume_role(ctx, by, &validated, entropy)
         })
         .await?;
-        Ok(Response::new(session_response(session)))
-    }
-
-    /// Handles `AssumeRoleWithWebIdentity`: exchanges an OIDC provider's token for a session of an
-    /// IAM role.
-    async fn assume_role_with_web_identity(
-        &self,
-        request: Request<v1::AssumeRoleWithWebIdentityRequest>,
-    ) -> Result<Response<v1::AssumeRoleResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        let request = request.into_inner();
-        web_identity::assume_role(&self.core, &self.provider_keys, caller, request)
-            .await
-            .map(Response::new)
+        Ok(session_response(session))
     }
 
     /// Handles `GetSessionToken`: returns temporary credentials with the rights of the caller's
     /// access key.
     async fn get_session_token(
         &self,
-        request: Request<v1::GetSessionTokenRequest>,
-    ) -> Result<Response<v1::AssumeRoleResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        let validated = GetSessionToken::new(request.into_inner().duration_seconds)
-            .map_err(refusal_to_status)?;
+        caller: UnverifiedCaller,
+        request: v1::GetSessionTokenRequest,
+    ) -> Result<v1::AssumeRoleResponse, HandlerError> {
+        let validated = GetSessionToken::new(request.duration_seconds)?;
         let session = commit(&self.core, &caller, RequestEffect::Schedule, |ctx, by, entropy| {
             model::get_session_token(ctx, by, validated, entropy)
         })
         .await?;
-        Ok(Response::new(session_response(session)))
+        Ok(session_response(session))
     }
 }

@@ -42,7 +42,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use self::{filter::AuditEventFilter, search::AuditPageRequest};
-use super::{convert::parse_page_limit, usage::wait_for_verified_audit_log};
+use super::{convert::parse_page_limit, handler::HandlerError, usage::wait_for_verified_audit_log};
 
 /// How often a `TailEvents` stream is authorised again while there are no new events.
 const TAIL_REAUTHORISE_INTERVAL: Duration = Duration::from_secs(5);
@@ -205,10 +205,9 @@ impl AuditService {
     /// Handles `ListEvents`: returns a page of the audit events that match a filter.
     async fn list_events(
         &self,
-        request: Request<v1::ListEventsRequest>,
-    ) -> Result<Response<v1::ListEventsResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        let request = request.into_inner();
+        caller: UnverifiedCaller,
+        request: v1::ListEventsRequest,
+    ) -> Result<v1::ListEventsResponse, HandlerError> {
         let limit =
             parse_page_limit(request.limit, limits::EVENTS_PAGE_DEFAULT, limits::EVENTS_PAGE_MAX)?;
         let filter = Arc::new(AuditEventFilter::new(request.filter.unwrap_or_default())?);
@@ -228,7 +227,7 @@ impl AuditService {
                 && filter.from.0 <= gap.until_ms
                 && gaps::touches(gap, found.covered.start, found.covered.end)
         });
-        Ok(Response::new(v1::ListEventsResponse {
+        Ok(v1::ListEventsResponse {
             gaps,
             reports_gaps: true,
             next_page_token: found
@@ -241,118 +240,7 @@ impl AuditService {
             lost_histories: found.lost_histories,
             searched_items: true,
             remaining_events: found.remaining,
-        }))
-    }
-
-    /// Handles `GetEventProof`: returns a Merkle proof that an event is in the audit log.
-    async fn get_event_proof(
-        &self,
-        request: Request<v1::GetEventProofRequest>,
-    ) -> Result<Response<v1::GetEventProofResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        proof::prove_event_inclusion(&self.core, &caller, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    /// Handles `GetCheckpoint`: returns the audit log's signed size and Merkle root, with a proof
-    /// that it extends an earlier size.
-    async fn get_checkpoint(
-        &self,
-        request: Request<v1::GetCheckpointRequest>,
-    ) -> Result<Response<v1::GetCheckpointResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        proof::signed_checkpoint(&self.core, &caller, request.get_ref().old_size)
-            .await
-            .map(Response::new)
-    }
-
-    /// Handles `GetAuditSettings`: returns the audit log's retention limits and archive, and which
-    /// events the nodes store.
-    async fn get_audit_settings(
-        &self,
-        request: Request<v1::GetAuditSettingsRequest>,
-    ) -> Result<Response<v1::GetAuditSettingsResponse>, Status> {
-        settings::get_audit_settings(&self.core, &UnverifiedCaller::from_request(&request)?)
-            .await
-            .map(Response::new)
-    }
-
-    /// Handles `SetAuditRetention`: sets the age and size beyond which the nodes prune audit
-    /// events.
-    async fn set_audit_retention(
-        &self,
-        request: Request<v1::SetAuditRetentionRequest>,
-    ) -> Result<Response<v1::SetAuditRetentionResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        settings::set_audit_retention(&self.core, &caller, request.into_inner()).await?;
-        Ok(Response::new(v1::SetAuditRetentionResponse { unchanged: caller.changed_nothing() }))
-    }
-
-    /// Handles `SetAuditArchive`: sets or removes the directory or bucket that keeps old audit
-    /// events.
-    async fn set_audit_archive(
-        &self,
-        request: Request<v1::SetAuditArchiveRequest>,
-    ) -> Result<Response<v1::SetAuditArchiveResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        let problem =
-            settings::set_audit_archive(&self.core, &caller, request.into_inner().archive).await?;
-        Ok(Response::new(v1::SetAuditArchiveResponse { problem: problem.unwrap_or_default() }))
-    }
-
-    /// Handles `CreateAuditFeed`: sets up the delivery of all audit events to another system.
-    async fn create_audit_feed(
-        &self,
-        request: Request<v1::CreateAuditFeedRequest>,
-    ) -> Result<Response<v1::CreateAuditFeedResponse>, Status> {
-        feeds::create_audit_feed(
-            &self.core,
-            &UnverifiedCaller::from_request(&request)?,
-            request.into_inner(),
-        )
-        .await?;
-        Ok(Response::new(v1::CreateAuditFeedResponse {}))
-    }
-
-    /// Handles `UpdateAuditFeed`: changes how audit events are delivered to another system, or
-    /// rewinds the delivery.
-    async fn update_audit_feed(
-        &self,
-        request: Request<v1::UpdateAuditFeedRequest>,
-    ) -> Result<Response<v1::UpdateAuditFeedResponse>, Status> {
-        feeds::update_audit_feed(
-            &self.core,
-            &UnverifiedCaller::from_request(&request)?,
-            request.into_inner(),
-        )
-        .await
-        .map(Response::new)
-    }
-
-    /// Handles `DeleteAuditFeed`: stops the delivery of audit events to another system.
-    async fn delete_audit_feed(
-        &self,
-        request: Request<v1::DeleteAuditFeedRequest>,
-    ) -> Result<Response<v1::DeleteAuditFeedResponse>, Status> {
-        feeds::delete_audit_feed(
-            &self.core,
-            &UnverifiedCaller::from_request(&request)?,
-            &request.get_ref().name,
-        )
-        .await?;
-        Ok(Response::new(v1::DeleteAuditFeedResponse {}))
-    }
-
-    /// Handles `ListAuditFeeds`: returns the systems to which audit events are delivered, and how
-    /// far each has got.
-    async fn list_audit_feeds(
-        &self,
-        request: Request<v1::ListAuditFeedsRequest>,
-    ) -> Result<Response<v1::ListAuditFeedsResponse>, Status> {
-        feeds::list_audit_feeds(&self.core, &UnverifiedCaller::from_request(&request)?)
-            .await
-            .map(Response::new)
+        })
     }
 }
 

@@ -26,6 +26,8 @@ use tokio::sync::Semaphore;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
+use super::handler::HandlerError;
+
 /// Implements the gRPC service `strongroom.v1.Backup`, which creates, restores and schedules
 /// backups.
 #[derive(Clone)]
@@ -70,14 +72,14 @@ impl BackupService {
     }
 }
 
-/// Returns the caller if it has an operator's certificate, which a restore requires.
-fn require_operator(caller: UnverifiedCaller) -> Result<UnverifiedCaller, Status> {
+/// Requires an operator's certificate, as a restore does.
+fn require_operator(caller: &UnverifiedCaller) -> Result<(), Status> {
     if caller.operator_name().is_none() {
         return Err(errors::denied(
             "a restore needs an operator's certificate of the cluster's CA",
         ));
     }
-    Ok(caller)
+    Ok(())
 }
 
 serve!(BackupService: backup_server::Backup {
@@ -105,64 +107,61 @@ impl BackupService {
     /// versions count as backed up.
     async fn confirm_backup(
         &self,
-        request: Request<v1::ConfirmBackupRequest>,
-    ) -> Result<Response<v1::ConfirmBackupResponse>, Status> {
+        caller: UnverifiedCaller,
+        request: v1::ConfirmBackupRequest,
+    ) -> Result<v1::ConfirmBackupResponse, HandlerError> {
         /// Confirming a backup needs the same permission as creating one.
         const OPERATION: Operation = Operation::CreateBackup;
-        let caller = UnverifiedCaller::from_request(&request)?;
         if caller.operator_name().is_none() {
             read(&self.core, &caller, OPERATION, None, |ctx, by| {
                 model::check_operation_allowed(ctx, by, OPERATION, None)
             })
             .await?;
         }
-        backup::confirm_backup(&self.core, request.get_ref()).await?;
-        Ok(Response::new(v1::ConfirmBackupResponse {}))
+        backup::confirm_backup(&self.core, &request).await?;
+        Ok(v1::ConfirmBackupResponse {})
     }
 
     /// Handles `RestoreBackup`: accepts the next chunk of a backup on a node without a cluster, and
     /// forms the cluster after the last.
     async fn restore_backup(
         &self,
-        request: Request<v1::RestoreBackupRequest>,
-    ) -> Result<Response<v1::RestoreBackupResponse>, Status> {
-        let caller = require_operator(UnverifiedCaller::from_request(&request)?)?;
-        restore::restore(&self.core, &caller, request.into_inner()).await.map(Response::new)
+        caller: UnverifiedCaller,
+        request: v1::RestoreBackupRequest,
+    ) -> Result<v1::RestoreBackupResponse, HandlerError> {
+        require_operator(&caller)?;
+        Ok(restore::restore(&self.core, &caller, request).await?)
     }
 
     /// Handles `PrepareKeyRestore`: returns a one-time public key for which an operator encrypts a
     /// single key from a backup.
     async fn prepare_key_restore(
         &self,
-        request: Request<v1::PrepareKeyRestoreRequest>,
-    ) -> Result<Response<v1::PrepareKeyRestoreResponse>, Status> {
-        require_operator(UnverifiedCaller::from_request(&request)?)?;
-        key_restore::prepare_key_restore(&self.core).map(Response::new)
+        caller: UnverifiedCaller,
+        _: v1::PrepareKeyRestoreRequest,
+    ) -> Result<v1::PrepareKeyRestoreResponse, HandlerError> {
+        require_operator(&caller)?;
+        Ok(key_restore::prepare_key_restore(&self.core)?)
     }
 
     /// Handles `BeginKeyRestore`: receives a single key from a backup, and starts collecting the
     /// share holders' approval to restore it.
     async fn begin_key_restore(
         &self,
-        request: Request<v1::BeginKeyRestoreRequest>,
-    ) -> Result<Response<v1::BeginKeyRestoreResponse>, Status> {
-        key_restore::begin_key_restore(
-            &self.core,
-            &require_operator(UnverifiedCaller::from_request(&request)?)?,
-            request.get_ref(),
-        )
-        .await
-        .map(Response::new)
+        caller: UnverifiedCaller,
+        request: v1::BeginKeyRestoreRequest,
+    ) -> Result<v1::BeginKeyRestoreResponse, HandlerError> {
+        require_operator(&caller)?;
+        Ok(key_restore::begin_key_restore(&self.core, &caller, &request).await?)
     }
 
     /// Handles `SetBackupSchedule`: replaces or updates the schedule of automatic backups, requests
     /// a backup now, or acknowledges a fork or a loss.
     async fn set_backup_schedule(
         &self,
-        request: Request<v1::SetBackupScheduleRequest>,
-    ) -> Result<Response<v1::SetBackupScheduleResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        let request = request.into_inner();
+        caller: UnverifiedCaller,
+        request: v1::SetBackupScheduleRequest,
+    ) -> Result<v1::SetBackupScheduleResponse, HandlerError> {
         let core = &self.core;
         let given = [
             ("schedule", request.schedule.is_some()),
@@ -175,7 +174,8 @@ impl BackupService {
             return Err(errors::invalid_argument(
                 second,
                 "can't be given with a schedule, or with another field",
-            ));
+            )
+            .into());
         }
         if request.back_up_now {
             commit(core, &caller, RequestEffect::Schedule, |ctx, by, _| {
@@ -195,49 +195,49 @@ impl BackupService {
         } else {
             let wanted = schedule::BackupScheduleRequest::from_request(request)?;
             wanted.require_allowed_location(core, &caller).await?;
-            return wanted.probe_and_commit(core, &caller).await.map(Response::new);
+            return Ok(wanted.probe_and_commit(core, &caller).await?);
         }
-        Ok(Response::new(v1::SetBackupScheduleResponse::default()))
+        Ok(v1::SetBackupScheduleResponse::default())
     }
 
     /// Handles `GetBackupSchedule`: returns the schedule and its latest results. On request, also
     /// lists the stored backups, or judges a restore drill.
     async fn get_backup_schedule(
         &self,
-        request: Request<v1::GetBackupScheduleRequest>,
-    ) -> Result<Response<v1::GetBackupScheduleResponse>, Status> {
-        let (caller, operation) =
-            (UnverifiedCaller::from_request(&request)?, Operation::GetBackupSchedule);
+        caller: UnverifiedCaller,
+        request: v1::GetBackupScheduleRequest,
+    ) -> Result<v1::GetBackupScheduleResponse, HandlerError> {
+        let operation = Operation::GetBackupSchedule;
         let view = read(&self.core, &caller, operation, None, model::view_backup_schedule);
         let scheduled = view.await?;
         let mut shown = schedule::schedule_response(
             scheduled.as_ref(),
             backup::seal_epoch_of_last_rekey(&self.core),
         );
-        if let Some((scheduled, drill)) = scheduled.as_ref().zip(request.get_ref().drill.as_ref()) {
+        if let Some((scheduled, drill)) = scheduled.as_ref().zip(request.drill.as_ref()) {
             let problem = backup::find_restore_drill_problem(&self.core, scheduled, drill);
             shown.drill_problem =
                 Some(problem.map_err(|error| errors::internal(&*error))?.unwrap_or_default());
         }
-        if let Some(scheduled) = scheduled.filter(|_| request.get_ref().list_backups) {
+        if let Some(scheduled) = scheduled.filter(|_| request.list_backups) {
             match backup::list_stored_backups(&self.core, scheduled).await {
                 Ok(stored) => shown.stored = stored,
                 Err(problem) => shown.listing_problem = problem,
             }
         }
-        Ok(Response::new(shown))
+        Ok(shown)
     }
 
     /// Handles `RemoveBackupSchedule`: stops automatic backups, and deletes none.
     async fn remove_backup_schedule(
         &self,
-        request: Request<v1::RemoveBackupScheduleRequest>,
-    ) -> Result<Response<v1::RemoveBackupScheduleResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
+        caller: UnverifiedCaller,
+        _: v1::RemoveBackupScheduleRequest,
+    ) -> Result<v1::RemoveBackupScheduleResponse, HandlerError> {
         commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
             model::remove_backup_schedule(ctx, by)
         })
         .await?;
-        Ok(Response::new(v1::RemoveBackupScheduleResponse { unchanged: caller.changed_nothing() }))
+        Ok(v1::RemoveBackupScheduleResponse { unchanged: caller.changed_nothing() })
     }
 }

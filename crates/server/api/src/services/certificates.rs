@@ -24,8 +24,10 @@ use strongroom_node::{
     membership::certificates,
 };
 use strongroom_wire::v1;
-use tonic::{Request, Response, Status};
+use tonic::Status;
 use zeroize::Zeroizing;
+
+use super::handler::{HandlerError, NoCaller};
 
 /// The prefix of an invitation's secret.
 const INVITATION_SECRET_PREFIX: &str = "sri_";
@@ -75,46 +77,14 @@ fn parse_node_id(id: u64) -> Result<NodeId, Status> {
 serve!(CertificatesService: certificates_server::Certificates);
 
 impl CertificatesService {
-    /// Handles `ListCertificates`: lists the callers' TLS client certificates that were used or
-    /// revoked.
-    async fn list_certificates(
-        &self,
-        request: Request<v1::ListCertificatesRequest>,
-    ) -> Result<Response<v1::ListCertificatesResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        callers::list_caller_certificates(&self.core, &caller).await.map(Response::new)
-    }
-
-    /// Handles `RevokeCertificate`: makes every node refuse a caller's TLS client certificate.
-    async fn revoke_certificate(
-        &self,
-        request: Request<v1::RevokeCertificateRequest>,
-    ) -> Result<Response<v1::RevokeCertificateResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        callers::revoke_caller_certificate(&self.core, &caller, request.get_ref())
-            .await
-            .map(Response::new)
-    }
-
-    /// Handles `ReinstateCertificate`: undoes the revocation of a caller's TLS client certificate.
-    async fn reinstate_certificate(
-        &self,
-        request: Request<v1::ReinstateCertificateRequest>,
-    ) -> Result<Response<v1::ReinstateCertificateResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        callers::reinstate_caller_certificate(&self.core, &caller, request.get_ref())
-            .await
-            .map(Response::new)
-    }
-
     /// Handles `SetCertificateAuthority`: stores a CA and its private key in the cluster, which
     /// then issues the nodes' certificates.
     async fn set_certificate_authority(
         &self,
-        request: Request<v1::SetCertificateAuthorityRequest>,
-    ) -> Result<Response<v1::SetCertificateAuthorityResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        let v1::SetCertificateAuthorityRequest { certificate, private_key } = request.into_inner();
+        caller: UnverifiedCaller,
+        request: v1::SetCertificateAuthorityRequest,
+    ) -> Result<v1::SetCertificateAuthorityResponse, HandlerError> {
+        let v1::SetCertificateAuthorityRequest { certificate, private_key } = request;
         // Wipe the private key on every path.
         let private_key = Zeroizing::new(private_key);
         require_permission(&self.core, &caller, Operation::SetCertificateAuthority).await?;
@@ -131,54 +101,52 @@ impl CertificatesService {
             model::set_certificate_authority(ctx, by, &certificate, &key)
         })
         .await?;
-        Ok(Response::new(v1::SetCertificateAuthorityResponse {}))
+        Ok(v1::SetCertificateAuthorityResponse {})
     }
 
     /// Handles `GetCertificateAuthority`: returns the certificate of the CA stored in the cluster,
     /// and its expiry.
     async fn get_certificate_authority(
         &self,
-        request: Request<v1::GetCertificateAuthorityRequest>,
-    ) -> Result<Response<v1::GetCertificateAuthorityResponse>, Status> {
-        let (caller, operation) =
-            (UnverifiedCaller::from_request(&request)?, Operation::GetCertificateAuthority);
+        caller: UnverifiedCaller,
+        _: v1::GetCertificateAuthorityRequest,
+    ) -> Result<v1::GetCertificateAuthorityResponse, HandlerError> {
+        let operation = Operation::GetCertificateAuthority;
         let found = read(&self.core, &caller, operation, None, |ctx, by| {
             let found = model::view_certificate_authority(ctx, by)?;
             Ok(found.map(|found| found.map(|ca| ca.certificate.clone())))
         });
         let Some(certificate) = found.await? else {
-            return Ok(Response::new(v1::GetCertificateAuthorityResponse::default()));
+            return Ok(v1::GetCertificateAuthorityResponse::default());
         };
-        Ok(Response::new(v1::GetCertificateAuthorityResponse {
+        Ok(v1::GetCertificateAuthorityResponse {
             expires_ms: strongroom_net::not_after(&certificate).0,
             certificate: pem::certificate_to_pem(&certificate),
-        }))
+        })
     }
 
     /// Handles `RemoveCertificateAuthority`: deletes the CA from the cluster. Certificates that it
     /// issued stay valid.
     async fn remove_certificate_authority(
         &self,
-        request: Request<v1::RemoveCertificateAuthorityRequest>,
-    ) -> Result<Response<v1::RemoveCertificateAuthorityResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
+        caller: UnverifiedCaller,
+        _: v1::RemoveCertificateAuthorityRequest,
+    ) -> Result<v1::RemoveCertificateAuthorityResponse, HandlerError> {
         commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
             model::remove_certificate_authority(ctx, by)
         })
         .await?;
-        Ok(Response::new(v1::RemoveCertificateAuthorityResponse {
-            unchanged: caller.changed_nothing(),
-        }))
+        Ok(v1::RemoveCertificateAuthorityResponse { unchanged: caller.changed_nothing() })
     }
 
     /// Handles `InviteNode`: creates the secret with which a new node gets its first certificate,
     /// and returns what it needs to join.
     async fn invite_node(
         &self,
-        request: Request<v1::InviteNodeRequest>,
-    ) -> Result<Response<v1::InviteNodeResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        let node = parse_node_id(request.get_ref().node_id)?;
+        caller: UnverifiedCaller,
+        request: v1::InviteNodeRequest,
+    ) -> Result<v1::InviteNodeResponse, HandlerError> {
+        let node = parse_node_id(request.node_id)?;
         let core = &self.core;
         let mut random = Zeroizing::new([0; 32]);
         OsEntropy.fill(&mut *random);
@@ -201,7 +169,7 @@ impl CertificatesService {
         })
         .await?;
         let join = current_members.iter().filter(|member| member.voter);
-        Ok(Response::new(v1::InviteNodeResponse {
+        Ok(v1::InviteNodeResponse {
             secret: secret.to_string(),
             expires_ms: expires.0,
             ca: pem::certificate_to_pem(&ca),
@@ -210,17 +178,17 @@ impl CertificatesService {
             account: core.config.cluster.account.to_string(),
             region: core.config.cluster.region.clone(),
             partition: core.config.cluster.partition.clone(),
-        }))
+        })
     }
 
     /// Handles `IssueNodeCertificate`: signs a new node's first TLS certificate in exchange for its
     /// invitation's secret.
     async fn issue_node_certificate(
         &self,
-        request: Request<v1::IssueNodeCertificateRequest>,
-    ) -> Result<Response<v1::IssueNodeCertificateResponse>, Status> {
-        let v1::IssueNodeCertificateRequest { node_id: id, secret, signing_request } =
-            request.into_inner();
+        _: NoCaller,
+        request: v1::IssueNodeCertificateRequest,
+    ) -> Result<v1::IssueNodeCertificateResponse, HandlerError> {
+        let v1::IssueNodeCertificateRequest { node_id: id, secret, signing_request } = request;
         let (node, secret) = (parse_node_id(id)?, Zeroizing::new(secret));
         let request = SigningRequest::parse(&signing_request).map_err(|_| {
             errors::invalid_argument(
@@ -236,23 +204,23 @@ impl CertificatesService {
             [("listen.monitor", Some(listen.monitor)), ("listen.shared", listen.shared)];
         let listeners =
             listeners.into_iter().filter_map(|(key, it)| Some((key.to_owned(), it?.to_string())));
-        Ok(Response::new(v1::IssueNodeCertificateResponse {
+        Ok(v1::IssueNodeCertificateResponse {
             certificate,
             settings,
             manual_settings,
             listeners: listeners.collect(),
-        }))
+        })
     }
 
     /// Handles `ReissueNodeCertificates`: has every member get a new TLS certificate from the
     /// cluster's CA.
     async fn reissue_node_certificates(
         &self,
-        request: Request<v1::ReissueNodeCertificatesRequest>,
-    ) -> Result<Response<v1::ReissueNodeCertificatesResponse>, Status> {
-        /// The operation as which `ReissueNodeCertificates` is authorised and audited.
+        caller: UnverifiedCaller,
+        _: v1::ReissueNodeCertificatesRequest,
+    ) -> Result<v1::ReissueNodeCertificatesResponse, HandlerError> {
         const OPERATION: Operation = Operation::ReissueNodeCertificates;
-        let (core, caller) = (&self.core, UnverifiedCaller::from_request(&request)?);
+        let core = &self.core;
         let ca = read(core, &caller, OPERATION, None, |ctx, by| {
             super::scan::if_allowed(
                 model::check_operation_allowed(ctx, by, OPERATION, None),
@@ -267,6 +235,6 @@ impl CertificatesService {
         })
         .await?;
         let nodes = certificates::reissue_all(core, caller.deadline().0).await;
-        Ok(Response::new(v1::ReissueNodeCertificatesResponse { nodes }))
+        Ok(v1::ReissueNodeCertificatesResponse { nodes })
     }
 }

@@ -1,5 +1,9 @@
 //! The gRPC service `strongroom.v1.Cluster`: members, leadership, status and the barrier's epochs.
 
+mod migration;
+mod overview;
+mod risks;
+
 use std::sync::Arc;
 
 use strongroom_audit::Operation;
@@ -23,9 +27,12 @@ use strongroom_raft::RaftError;
 use strongroom_server_common::logging;
 use strongroom_store_proto::store::EpochKind;
 use strongroom_wire::v1;
-use tonic::{Request, Response, Status};
+use tonic::Status;
 
-use super::{overview, seal_status};
+use super::{
+    handler::{HandlerError, NoCaller},
+    seal_status,
+};
 
 /// Implements the gRPC service `strongroom.v1.Cluster`, which reports on and administers the
 /// cluster.
@@ -116,9 +123,9 @@ impl ClusterService {
     /// this node sees them.
     async fn list_members(
         &self,
-        request: Request<v1::ListMembersRequest>,
-    ) -> Result<Response<v1::ListMembersResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
+        caller: UnverifiedCaller,
+        _: v1::ListMembersRequest,
+    ) -> Result<v1::ListMembersResponse, HandlerError> {
         let core = &self.core;
         let response = read(core, &caller, Operation::ListMembers, None, |ctx, by| {
             if let Err(refusal) =
@@ -156,65 +163,56 @@ impl ClusterService {
             }))
         })
         .await?;
-        Ok(Response::new(response))
-    }
-
-    /// Handles `GetOverview`: returns key counts, the last hour's activity and upcoming key
-    /// deletions.
-    async fn get_overview(
-        &self,
-        request: Request<v1::GetOverviewRequest>,
-    ) -> Result<Response<v1::GetOverviewResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        overview::overview(&self.core, &caller).await.map(Response::new)
+        Ok(response)
     }
 
     /// Handles `AddMember`: allows a node to join the cluster, optionally in place of another.
     async fn add_member(
         &self,
-        request: Request<v1::AddMemberRequest>,
-    ) -> Result<Response<v1::AddMemberResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        let v1::AddMemberRequest { node_id, replaces } = request.into_inner();
+        caller: UnverifiedCaller,
+        request: v1::AddMemberRequest,
+    ) -> Result<v1::AddMemberResponse, HandlerError> {
+        let v1::AddMemberRequest { node_id, replaces } = request;
         let new = parse_node_id("node_id", node_id)?;
         let change = match replaces {
             0 => MemberChange::Add(new),
             old => MemberChange::Replace { new, old: parse_node_id("replaces", old)? },
         };
         self.change_members(&caller, change).await?;
-        Ok(Response::new(v1::AddMemberResponse {}))
+        Ok(v1::AddMemberResponse {})
     }
 
     /// Handles `RemoveMember`: removes a node from the cluster. Refuses to put the quorum at risk
     /// unless the caller accepts that.
     async fn remove_member(
         &self,
-        request: Request<v1::RemoveMemberRequest>,
-    ) -> Result<Response<v1::RemoveMemberResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        let v1::RemoveMemberRequest { node_id, accept_loss_of_quorum } = request.into_inner();
+        caller: UnverifiedCaller,
+        request: v1::RemoveMemberRequest,
+    ) -> Result<v1::RemoveMemberResponse, HandlerError> {
+        let v1::RemoveMemberRequest { node_id, accept_loss_of_quorum } = request;
         let node = parse_node_id("node_id", node_id)?;
         if !accept_loss_of_quorum
             && let Some(risk) = members::risk_of_removal(&self.core, node).await
         {
-            return Err(errors::precondition(Reason::QuorumAtRisk, risk));
+            return Err(errors::precondition(Reason::QuorumAtRisk, risk).into());
         }
         let without_majority = accept_loss_of_quorum;
         self.change_members(&caller, MemberChange::Remove { node, without_majority }).await?;
-        Ok(Response::new(v1::RemoveMemberResponse {}))
+        Ok(v1::RemoveMemberResponse {})
     }
 
     /// Handles `NodeStatus`: returns this node's seal state, Raft position, readiness and warnings.
     /// Needs no login.
     async fn node_status(
         &self,
-        _: Request<v1::NodeStatusRequest>,
-    ) -> Result<Response<v1::NodeStatusResponse>, Status> {
+        _: NoCaller,
+        _: v1::NodeStatusRequest,
+    ) -> Result<v1::NodeStatusResponse, HandlerError> {
         let core = &self.core;
         let raft = core.cluster.raft.status();
         let point = core.replica.hash_points.newest();
         let (audit_size, audit_root) = status::audit_size_and_root(&core.replica);
-        Ok(Response::new(v1::NodeStatusResponse {
+        Ok(v1::NodeStatusResponse {
             seal: Some(seal_status(core)),
             role: raft.role.name().to_owned(),
             term: raft.term.0,
@@ -253,71 +251,28 @@ impl ClusterService {
                     state: member.phase.map_or(0, |phase| phase as i32),
                 })
                 .collect(),
-        }))
+        })
     }
 
     /// Handles `Diagnose`: runs the health checks of `doctor` on this node and the other members.
     /// Needs no login.
     async fn diagnose(
         &self,
-        _: Request<v1::DiagnoseRequest>,
-    ) -> Result<Response<v1::DiagnoseResponse>, Status> {
-        Ok(Response::new(strongroom_diagnosis::diagnose::diagnose_cluster(&self.core).await))
-    }
-
-    /// Handles `ListRisks`: runs the production checklist.
-    async fn list_risks(
-        &self,
-        request: Request<v1::ListRisksRequest>,
-    ) -> Result<Response<v1::ListRisksResponse>, Status> {
-        super::risks::list_risks(&self.core, &UnverifiedCaller::from_request(&request)?)
-            .await
-            .map(Response::new)
-    }
-
-    /// Handles `ListHeldChanges`: lists what the migration holds back.
-    async fn list_held_changes(
-        &self,
-        request: Request<v1::ListHeldChangesRequest>,
-    ) -> Result<Response<v1::ListHeldChangesResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        super::migration::list_held_changes(&self.core, &caller).await.map(Response::new)
-    }
-
-    /// Handles `AcceptMigration`: ends all holds of the migration.
-    async fn accept_migration(
-        &self,
-        request: Request<v1::AcceptMigrationRequest>,
-    ) -> Result<Response<v1::AcceptMigrationResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        super::migration::accept_migration(&self.core, &caller, &request.get_ref().code)
-            .await
-            .map(Response::new)
-    }
-
-    /// Handles `AcceptRisk`: marks a risk of the production checklist as accepted, or withdraws
-    /// that.
-    async fn accept_risk(
-        &self,
-        request: Request<v1::AcceptRiskRequest>,
-    ) -> Result<Response<v1::AcceptRiskResponse>, Status> {
-        super::risks::accept_risk(
-            &self.core,
-            &UnverifiedCaller::from_request(&request)?,
-            request.get_ref(),
-        )
-        .await
-        .map(Response::new)
+        _: NoCaller,
+        _: v1::DiagnoseRequest,
+    ) -> Result<v1::DiagnoseResponse, HandlerError> {
+        Ok(strongroom_diagnosis::diagnose::diagnose_cluster(&self.core).await)
     }
 
     /// Handles `GetDebugFiles`: returns this node's configuration, metrics and latest log lines to
     /// an operator.
     async fn get_debug_files(
         &self,
-        request: Request<v1::GetDebugFilesRequest>,
-    ) -> Result<Response<v1::GetDebugFilesResponse>, Status> {
-        super::seal::require_operator_certificate(&request)?;
-        Ok(Response::new(v1::GetDebugFilesResponse {
+        caller: UnverifiedCaller,
+        _: v1::GetDebugFilesRequest,
+    ) -> Result<v1::GetDebugFilesResponse, HandlerError> {
+        super::seal::require_operator_certificate(&caller)?;
+        Ok(v1::GetDebugFilesResponse {
             // `apply --check` parses the JSON at the start. The rest adds the defaults, for people.
             configuration: format!("{:#}\n\n{:#?}\n", self.core.config.given, self.core.config),
             metrics: self
@@ -328,16 +283,17 @@ impl ClusterService {
                 .and_then(|text| text())
                 .unwrap_or_default(),
             log: logging::recent_lines(),
-        }))
+        })
     }
 
     /// Handles `SetLogLevel`: changes this node's log level for up to a day.
     async fn set_log_level(
         &self,
-        request: Request<v1::SetLogLevelRequest>,
-    ) -> Result<Response<v1::SetLogLevelResponse>, Status> {
-        super::seal::require_operator_certificate(&request)?;
-        let v1::SetLogLevelRequest { level, seconds } = request.into_inner();
+        caller: UnverifiedCaller,
+        request: v1::SetLogLevelRequest,
+    ) -> Result<v1::SetLogLevelResponse, HandlerError> {
+        super::seal::require_operator_certificate(&caller)?;
+        let v1::SetLogLevelRequest { level, seconds } = request;
         let wanted = match (&*level, seconds) {
             ("", 0) => None,
             ("error" | "warn" | "info" | "debug" | "trace", 1..=86_400) => {
@@ -347,20 +303,21 @@ impl ClusterService {
                 return Err(errors::invalid_argument(
                     "level",
                     "must be error, warn, info, debug or trace, for a second to a day",
-                ));
+                )
+                .into());
             }
         };
         logging::set_level(wanted);
-        Ok(Response::new(v1::SetLogLevelResponse {}))
+        Ok(v1::SetLogLevelResponse {})
     }
 
     /// Handles `RotateBarrier`: adds new keys to the keyring, under which rows and audit records
     /// are encrypted from then on.
     async fn rotate_barrier(
         &self,
-        request: Request<v1::RotateBarrierRequest>,
-    ) -> Result<Response<v1::RotateBarrierResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
+        caller: UnverifiedCaller,
+        _: v1::RotateBarrierRequest,
+    ) -> Result<v1::RotateBarrierResponse, HandlerError> {
         let (barrier, audit) = commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
             // A rekey after this read supersedes the decision, because it writes the keyring.
             let records =
@@ -372,27 +329,25 @@ impl ClusterService {
             })
         })
         .await?;
-        Ok(Response::new(v1::RotateBarrierResponse {
-            barrier_epoch: barrier.0,
-            audit_epoch: audit.0,
-        }))
+        Ok(v1::RotateBarrierResponse { barrier_epoch: barrier.0, audit_epoch: audit.0 })
     }
 
     /// Handles `DropEpoch`: removes an old key from the keyring, once no row or audit record is
     /// encrypted under it.
     async fn drop_epoch(
         &self,
-        request: Request<v1::DropEpochRequest>,
-    ) -> Result<Response<v1::DropEpochResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        let request = request.into_inner();
+        caller: UnverifiedCaller,
+        request: v1::DropEpochRequest,
+    ) -> Result<v1::DropEpochResponse, HandlerError> {
         let kind = parse_epoch_kind(request.kind)?;
         let epoch = BarrierEpoch(request.epoch);
         if epoch.0 == 0 {
-            return Err(errors::invalid_argument("epoch", "must be 1 or more"));
+            return Err(errors::invalid_argument("epoch", "must be 1 or more").into());
         }
         if request.discard_archived && kind != EpochKind::Audit {
-            return Err(errors::invalid_argument("discard_archived", "is only for an audit epoch"));
+            return Err(
+                errors::invalid_argument("discard_archived", "is only for an audit epoch").into()
+            );
         }
         commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
             let counts = self.core.replica.state.read(|tables| {
@@ -411,16 +366,16 @@ impl ClusterService {
             })
         })
         .await?;
-        Ok(Response::new(v1::DropEpochResponse {}))
+        Ok(v1::DropEpochResponse {})
     }
 
     /// Handles `ListEpochs`: lists the generations of keys in the keyring, and how many rows or
     /// audit records each encrypts.
     async fn list_epochs(
         &self,
-        request: Request<v1::ListEpochsRequest>,
-    ) -> Result<Response<v1::ListEpochsResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
+        caller: UnverifiedCaller,
+        _: v1::ListEpochsRequest,
+    ) -> Result<v1::ListEpochsResponse, HandlerError> {
         let core = &self.core;
         let epochs = read(core, &caller, Operation::ListEpochs, None, |ctx, by| {
             if let Err(refusal) =
@@ -449,16 +404,16 @@ impl ClusterService {
             Ok(Ok(epochs))
         })
         .await?;
-        Ok(Response::new(v1::ListEpochsResponse { epochs }))
+        Ok(v1::ListEpochsResponse { epochs })
     }
 
     /// Handles `TransferLeader`: hands Raft leadership from this node to another voter.
     async fn transfer_leader(
         &self,
-        request: Request<v1::TransferLeaderRequest>,
-    ) -> Result<Response<v1::TransferLeaderResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        let requested_id = request.into_inner().node_id;
+        caller: UnverifiedCaller,
+        request: v1::TransferLeaderRequest,
+    ) -> Result<v1::TransferLeaderResponse, HandlerError> {
+        let requested_id = request.node_id;
         let core = &self.core;
         let to = match requested_id {
             0 => leadership::choose_successor(core, false),
@@ -471,32 +426,35 @@ impl ClusterService {
             return Err(errors::precondition(
                 Reason::NotLeader,
                 "this node is not the leader; send the request to the leader",
-            ));
+            )
+            .into());
         }
         self.authorise_and_audit(&caller, Operation::TransferLeader, &[facts::node(to)]).await?;
         let transfer = leadership::hand_over(core, to, "an administrator asked for it");
         match tokio::time::timeout_at(caller.deadline().0.into(), transfer).await {
             Ok(Ok(())) => {}
             Ok(Err(RaftError::NotVoter { .. })) => {
-                return Err(errors::invalid_argument("node_id", "must be the id of another voter"));
+                return Err(
+                    errors::invalid_argument("node_id", "must be the id of another voter").into()
+                );
             }
             Ok(Err(error)) => {
-                return Err(errors::unavailable(Reason::NotTransferred, error.to_string()));
+                return Err(errors::unavailable(Reason::NotTransferred, error.to_string()).into());
             }
             Err(_) => {
                 let message = "the successor did not become leader before the deadline";
-                return Err(errors::unavailable(Reason::NotTransferred, message));
+                return Err(errors::unavailable(Reason::NotTransferred, message).into());
             }
         }
-        Ok(Response::new(v1::TransferLeaderResponse { leader_id: to.value() }))
+        Ok(v1::TransferLeaderResponse { leader_id: to.value() })
     }
 
     /// Handles `TakeSnapshot`: takes a Raft snapshot of this node's state now.
     async fn take_snapshot(
         &self,
-        request: Request<v1::TakeSnapshotRequest>,
-    ) -> Result<Response<v1::TakeSnapshotResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
+        caller: UnverifiedCaller,
+        _: v1::TakeSnapshotRequest,
+    ) -> Result<v1::TakeSnapshotResponse, HandlerError> {
         self.authorise_and_audit(&caller, Operation::TakeSnapshot, &[]).await?;
         // The snapshot is taken even if the caller's deadline passes first.
         let taken = tokio::time::timeout_at(
@@ -506,25 +464,26 @@ impl ClusterService {
         let index = match taken.await {
             Ok(Ok(index)) => index,
             Ok(Err(error)) => {
-                return Err(errors::unavailable(Reason::NoSnapshot, error.to_string()));
+                return Err(errors::unavailable(Reason::NoSnapshot, error.to_string()).into());
             }
             Err(_) => {
                 return Err(errors::unavailable(
                     Reason::NoSnapshot,
                     "the snapshot was not finished in time",
-                ));
+                )
+                .into());
             }
         };
-        Ok(Response::new(v1::TakeSnapshotResponse { snapshot_index: index.0 }))
+        Ok(v1::TakeSnapshotResponse { snapshot_index: index.0 })
     }
 
     /// Handles `EraseDeleted`: erases deleted key material from this node's state files, snapshots
     /// and Raft log now.
     async fn erase_deleted(
         &self,
-        request: Request<v1::EraseDeletedRequest>,
-    ) -> Result<Response<v1::EraseDeletedResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
+        caller: UnverifiedCaller,
+        _: v1::EraseDeletedRequest,
+    ) -> Result<v1::EraseDeletedResponse, HandlerError> {
         self.authorise_and_audit(&caller, Operation::EraseDeleted, &[]).await?;
         // The erasure continues even if the caller's deadline passes first.
         let core = Arc::clone(&self.core);
@@ -532,12 +491,12 @@ impl ClusterService {
         let erasing = tokio::spawn(async move { erasure::erase(&core, &eraser).await });
         let message = match tokio::time::timeout_at(caller.deadline().0.into(), erasing).await {
             Ok(Ok(Ok(index))) => {
-                return Ok(Response::new(v1::EraseDeletedResponse { erased_index: index.0 }));
+                return Ok(v1::EraseDeletedResponse { erased_index: index.0 });
             }
             Ok(Ok(Err(error))) => error.to_string(),
             Ok(Err(error)) => error.to_string(),
             Err(_) => "the erasure was not finished in time; the node continues it".to_owned(),
         };
-        Err(errors::unavailable(Reason::NotErased, message))
+        Err(errors::unavailable(Reason::NotErased, message).into())
     }
 }

@@ -5,37 +5,39 @@ use std::{collections::BTreeMap, sync::Arc};
 use strongroom_base::{MaterialId, UnixMillis, limits};
 use strongroom_crypto::Context;
 use strongroom_model::{
-    self as model, KeyAlgorithm, KeyReference, KeySpec, KeyUsage, KeyView, ReadError, RowTable,
+    self as model, KeyAlgorithm, KeyReference, KeySpec, KeyUsage, KeyView, ReadError, Refusal,
+    RowTable,
 };
+use strongroom_node::{commit::errors, core::NodeCore};
 use strongroom_wire::v1;
 use tonic::Status;
 
-use strongroom_node::{commit::errors, core::NodeCore};
+use super::handler::HandlerError;
 
 /// Parses a required key reference, which may be an alias.
-pub(super) fn parse_key(field: &'static str, text: &str) -> Result<KeyReference, Status> {
-    KeyReference::parse(field, text).map_err(|refusal| errors::refused(&refusal))
+pub(super) fn parse_key(field: &'static str, text: &str) -> Result<KeyReference, Refusal> {
+    KeyReference::parse(field, text)
 }
 
 /// Parses a required reference to a key that is to be managed, which must not be an alias.
-pub(super) fn parse_managed_key(field: &'static str, text: &str) -> Result<KeyReference, Status> {
-    KeyReference::parse_without_alias(field, text).map_err(|refusal| errors::refused(&refusal))
+pub(super) fn parse_managed_key(field: &'static str, text: &str) -> Result<KeyReference, Refusal> {
+    KeyReference::parse_without_alias(field, text)
 }
 
 /// Parses a key reference from a field that may be empty.
 pub(super) fn parse_optional_key(
     field: &'static str,
     text: &str,
-) -> Result<Option<KeyReference>, Status> {
-    KeyReference::parse_optional(field, text).map_err(|refusal| errors::refused(&refusal))
+) -> Result<Option<KeyReference>, Refusal> {
+    KeyReference::parse_optional(field, text)
 }
 
 /// Validates an encryption context from a request.
 pub(super) fn parse_context(
     field: &'static str,
     pairs: BTreeMap<String, String>,
-) -> Result<Arc<Context>, Status> {
-    model::parse_encryption_context(field, pairs).map_err(|refusal| errors::refused(&refusal))
+) -> Result<Arc<Context>, Refusal> {
+    model::parse_encryption_context(field, pairs)
 }
 
 /// Converts a protobuf enum value to the model's number. A negative value becomes one that matches
@@ -45,19 +47,19 @@ pub(super) fn enum_from_wire(value: i32) -> u32 {
 }
 
 /// Validates the tags in a request.
-pub(super) fn parse_tags(tags: Vec<v1::Tag>) -> Result<model::Tags, Status> {
+pub(super) fn parse_tags(tags: Vec<v1::Tag>) -> Result<model::Tags, Refusal> {
     let tags = tags.into_iter().map(|tag| (tag.tag_key, tag.tag_value));
-    model::Tags::new("tags", tags).map_err(|refusal| errors::refused(&refusal))
+    model::Tags::new("tags", tags)
 }
 
 /// Checks the number of items in a batch request, then converts each with `read`.
 pub(super) fn parse_batch_items<T, R>(
     items: Vec<T>,
-    read: impl Fn(T) -> Result<R, Status>,
-) -> Result<Vec<R>, Status> {
+    read: impl Fn(T) -> Result<R, HandlerError>,
+) -> Result<Vec<R>, HandlerError> {
     if items.len() > limits::BATCH_ITEMS_MAX {
         let problem = format!("must hold at most {} items", limits::BATCH_ITEMS_MAX);
-        return Err(errors::invalid_argument("items", &problem));
+        return Err(errors::invalid_argument("items", &problem).into());
     }
     items.into_iter().map(read).collect()
 }

@@ -19,7 +19,7 @@ use strongroom_node::{
     entropy::CallEntropy,
 };
 use strongroom_wire::v1;
-use tonic::{Request, Response, Status};
+use tonic::Status;
 
 use super::convert::enum_to_wire;
 
@@ -36,54 +36,7 @@ impl CryptoService {
     }
 }
 
-/// Defines methods of `CryptoService` that forward each call to the function of the same name.
-macro_rules! calls {
-    ($($module:ident::$name:ident($request:ident) -> $answer:ident;)+) => {
-        impl CryptoService {
-            $(
-                async fn $name(
-                    &self,
-                    request: Request<v1::$request>,
-                ) -> Result<Response<v1::$answer>, Status> {
-                    let caller = UnverifiedCaller::from_request(&request)?;
-                    $module::$name(&self.core, caller, request.into_inner()).await.map(Response::new)
-                }
-            )+
-        }
-    };
-}
-
 serve!(CryptoService: crypto_server::Crypto);
-
-calls! {
-    data_keys::generate_data_key(GenerateDataKeyRequest) -> GenerateDataKeyResponse;
-    data_keys::generate_data_key_without_plaintext(GenerateDataKeyWithoutPlaintextRequest)
-        -> GenerateDataKeyWithoutPlaintextResponse;
-    data_keys::generate_data_keys(GenerateDataKeysRequest) -> GenerateDataKeysResponse;
-    data_keys::generate_data_key_pair(GenerateDataKeyPairRequest) -> GenerateDataKeyPairResponse;
-    data_keys::generate_data_key_pair_without_plaintext(GenerateDataKeyPairWithoutPlaintextRequest)
-        -> GenerateDataKeyPairWithoutPlaintextResponse;
-    data_keys::generate_random(GenerateRandomRequest) -> GenerateRandomResponse;
-    encryption::encrypt(EncryptRequest) -> EncryptResponse;
-    encryption::encrypt_batch(EncryptBatchRequest) -> EncryptBatchResponse;
-    encryption::decrypt(DecryptRequest) -> DecryptResponse;
-    encryption::decrypt_batch(DecryptBatchRequest) -> DecryptBatchResponse;
-    encryption::re_encrypt(ReEncryptRequest) -> ReEncryptResponse;
-    signatures::sign(SignRequest) -> SignResponse;
-    signatures::sign_batch(SignBatchRequest) -> SignBatchResponse;
-    signatures::verify(VerifyRequest) -> VerifyResponse;
-    signatures::verify_batch(VerifyBatchRequest) -> VerifyBatchResponse;
-    macs::generate_mac(GenerateMacRequest) -> GenerateMacResponse;
-    macs::generate_mac_batch(GenerateMacBatchRequest) -> GenerateMacBatchResponse;
-    macs::verify_mac(VerifyMacRequest) -> VerifyMacResponse;
-    shared_secrets::derive_shared_secret(DeriveSharedSecretRequest) -> DeriveSharedSecretResponse;
-    shared_secrets::encapsulate(EncapsulateRequest) -> EncapsulateResponse;
-    shared_secrets::decapsulate(DecapsulateRequest) -> DecapsulateResponse;
-}
-
-fn refusal_to_status(refusal: Refusal) -> Status {
-    errors::refused(&refusal)
-}
 
 /// Copies a secret into a response message. The transport keeps its own copy until it is sent, and
 /// none of our types can wipe that.

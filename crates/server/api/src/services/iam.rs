@@ -10,7 +10,7 @@ use strongroom_audit::Operation;
 use strongroom_base::limits;
 use strongroom_model::{
     self as model, EntityOptions, InlinePolicyName, NewPolicy, ParsedPolicy, PolicyName,
-    ProviderChange, TagChange,
+    ProviderChange, Refusal, TagChange,
 };
 use strongroom_node::{
     commit::{
@@ -22,12 +22,12 @@ use strongroom_node::{
 };
 use strongroom_oidc::ProviderKeyCache;
 use strongroom_policy::PolicyKind;
-use strongroom_wire::{AuditedRequest, v1};
-use tonic::{Request, Response, Status};
+use strongroom_wire::v1;
 
 use super::{
-    access::{access_key_metadata, web_identity},
-    policies::{messages, parse_policy_name, refusal_to_status},
+    access::access_key_metadata,
+    handler::HandlerError,
+    policies::{messages, parse_policy_name},
 };
 use crate::services::convert::parse_tags;
 
@@ -37,35 +37,26 @@ const THUMBPRINTS_MAX: usize = 5;
 /// Implements the gRPC service `strongroom.v1.Iam`, which manages policies and identity providers,
 /// and reviews access.
 pub(crate) struct IamService {
-    core: Arc<NodeCore>,
+    pub(super) core: Arc<NodeCore>,
     /// Cached signing keys of identity providers, for verifying the tokens in `ListAssumableRoles`.
-    provider_keys: ProviderKeyCache,
+    pub(super) provider_keys: ProviderKeyCache,
 }
 
 impl IamService {
     pub(crate) fn new(core: Arc<NodeCore>) -> Self {
         Self { core, provider_keys: ProviderKeyCache::default() }
     }
-
-    /// Returns a request's caller and message.
-    fn accept_iam_request<T: AuditedRequest>(
-        &self,
-        request: Request<T>,
-    ) -> Result<(UnverifiedCaller, T), Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        Ok((caller, request.into_inner()))
-    }
 }
 
 /// Validates the name of a policy that callers may change, which excludes the built-in policies.
-fn parse_customer_policy_name(text: &str) -> Result<PolicyName, Status> {
-    PolicyName::new_editable("policy_name", text).map_err(refusal_to_status)
+fn parse_customer_policy_name(text: &str) -> Result<PolicyName, Refusal> {
+    PolicyName::new_editable("policy_name", text)
 }
 
 /// Validates the audiences, thumbprints and tags to set on an OIDC identity provider.
 fn parse_identity_provider_change(
     request: v1::UpdateIdentityProviderRequest,
-) -> Result<ProviderChange, Status> {
+) -> Result<ProviderChange, HandlerError> {
     let count = limits::AUDIENCES_OF_PROVIDER_MAX;
     let max = limits::AUDIENCE_BYTES_MAX;
     let audiences = request.audiences.iter().chain(&request.removed_audiences);
@@ -74,7 +65,8 @@ fn parse_identity_provider_change(
         return Err(errors::invalid_argument(
             "audiences",
             &format!("must be at most {count} texts of 1 to {max} bytes"),
-        ));
+        )
+        .into());
     }
     let is_hash =
         |text: &String| text.len() == 40 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
@@ -82,15 +74,15 @@ fn parse_identity_provider_change(
         return Err(errors::invalid_argument(
             "thumbprints",
             "must be at most five texts of 40 hex digits",
-        ));
+        )
+        .into());
     }
     Ok(ProviderChange {
-        name: model::provider_name("url", &request.url).map_err(refusal_to_status)?,
+        name: model::provider_name("url", &request.url)?,
         audiences: request.audiences.into_iter().collect(),
         removed_audiences: request.removed_audiences.into_iter().collect(),
         thumbprints: Some(request.thumbprints).filter(|all| !all.is_empty()),
-        tags: TagChange::new(parse_tags(request.tags)?, request.removed_tag_keys)
-            .map_err(refusal_to_status)?,
+        tags: TagChange::new(parse_tags(request.tags)?, request.removed_tag_keys)?,
     })
 }
 
@@ -101,68 +93,64 @@ impl IamService {
     /// is taken.
     async fn create_policy(
         &self,
-        request: Request<v1::CreatePolicyRequest>,
-    ) -> Result<Response<v1::CreatePolicyResponse>, Status> {
-        let (caller, request) = self.accept_iam_request(request)?;
+        caller: UnverifiedCaller,
+        request: v1::CreatePolicyRequest,
+    ) -> Result<v1::CreatePolicyResponse, HandlerError> {
         let name = parse_customer_policy_name(&request.policy_name)?;
-        let document =
-            ParsedPolicy::new(PolicyKind::Managed, request.document).map_err(refusal_to_status)?;
-        let options = EntityOptions::new(&request.path, "", parse_tags(request.tags)?)
-            .map_err(refusal_to_status)?;
+        let document = ParsedPolicy::new(PolicyKind::Managed, request.document)?;
+        let options = EntityOptions::new(&request.path, "", parse_tags(request.tags)?)?;
         let new = NewPolicy { document, description: request.description, options };
         let created = commit(&self.core, &caller, RequestEffect::Create, |ctx, by, _| {
             model::create_policy(ctx, by, &name, &new)
         })
         .await?;
-        Ok(Response::new(v1::CreatePolicyResponse {
+        Ok(v1::CreatePolicyResponse {
             created: Some(messages::entity_message(created.entity)),
             advice: created.advice,
-        }))
+        })
     }
 
     /// Handles `TagPolicy`: adds tags to a managed policy, and removes others.
     async fn tag_policy(
         &self,
-        request: Request<v1::TagPolicyRequest>,
-    ) -> Result<Response<v1::TagPolicyResponse>, Status> {
-        let (caller, request) = self.accept_iam_request(request)?;
+        caller: UnverifiedCaller,
+        request: v1::TagPolicyRequest,
+    ) -> Result<v1::TagPolicyResponse, HandlerError> {
         let name = parse_customer_policy_name(&request.policy_name)?;
-        let change = TagChange::new(parse_tags(request.tags)?, request.removed_tag_keys)
-            .map_err(refusal_to_status)?;
+        let change = TagChange::new(parse_tags(request.tags)?, request.removed_tag_keys)?;
         commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
             model::tag_policy(ctx, by, &name, &change)
         })
         .await?;
-        Ok(Response::new(v1::TagPolicyResponse { unchanged: caller.changed_nothing() }))
+        Ok(v1::TagPolicyResponse { unchanged: caller.changed_nothing() })
     }
 
     async fn create_policy_version(
         &self,
-        request: Request<v1::CreatePolicyVersionRequest>,
-    ) -> Result<Response<v1::CreatePolicyVersionResponse>, Status> {
-        let (caller, request) = self.accept_iam_request(request)?;
+        caller: UnverifiedCaller,
+        request: v1::CreatePolicyVersionRequest,
+    ) -> Result<v1::CreatePolicyVersionResponse, HandlerError> {
         let name = parse_customer_policy_name(&request.policy_name)?;
-        let document =
-            ParsedPolicy::new(PolicyKind::Managed, request.document).map_err(refusal_to_status)?;
+        let document = ParsedPolicy::new(PolicyKind::Managed, request.document)?;
         let new = commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
             model::create_policy_version(ctx, by, &name, &document, request.set_as_default)
         })
         .await?;
-        Ok(Response::new(v1::CreatePolicyVersionResponse {
+        Ok(v1::CreatePolicyVersionResponse {
             version: Some(v1::PolicyVersion {
                 version: new.number,
                 created_ms: new.created.0,
                 is_default: request.set_as_default,
             }),
             advice: new.advice,
-        }))
+        })
     }
 
     async fn get_policy_version(
         &self,
-        request: Request<v1::GetPolicyVersionRequest>,
-    ) -> Result<Response<v1::GetPolicyVersionResponse>, Status> {
-        let (caller, request) = self.accept_iam_request(request)?;
+        caller: UnverifiedCaller,
+        request: v1::GetPolicyVersionRequest,
+    ) -> Result<v1::GetPolicyVersionResponse, HandlerError> {
         let name = parse_policy_name(&request.policy_name)?;
         let view = read(&self.core, &caller, Operation::GetPolicyVersion, None, |ctx, by| {
             model::get_policy_version(ctx, by, &name, request.version)
@@ -170,168 +158,100 @@ impl IamService {
         .await?;
         let v1::Policy { versions, document, .. } = messages::policy_message(view);
         let version = versions.into_iter().find(|it| it.version == request.version);
-        Ok(Response::new(v1::GetPolicyVersionResponse { version, document }))
+        Ok(v1::GetPolicyVersionResponse { version, document })
     }
 
     /// Handles `SetDefaultPolicyVersion`: chooses which version of a managed policy is in effect.
     async fn set_default_policy_version(
         &self,
-        request: Request<v1::SetDefaultPolicyVersionRequest>,
-    ) -> Result<Response<v1::SetDefaultPolicyVersionResponse>, Status> {
-        let (caller, request) = self.accept_iam_request(request)?;
+        caller: UnverifiedCaller,
+        request: v1::SetDefaultPolicyVersionRequest,
+    ) -> Result<v1::SetDefaultPolicyVersionResponse, HandlerError> {
         let name = parse_customer_policy_name(&request.policy_name)?;
         commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
             model::set_default_policy_version(ctx, by, &name, request.version)
         })
         .await?;
-        Ok(Response::new(v1::SetDefaultPolicyVersionResponse {
-            unchanged: caller.changed_nothing(),
-        }))
+        Ok(v1::SetDefaultPolicyVersionResponse { unchanged: caller.changed_nothing() })
     }
 
     async fn delete_policy_version(
         &self,
-        request: Request<v1::DeletePolicyVersionRequest>,
-    ) -> Result<Response<v1::DeletePolicyVersionResponse>, Status> {
-        let (caller, request) = self.accept_iam_request(request)?;
+        caller: UnverifiedCaller,
+        request: v1::DeletePolicyVersionRequest,
+    ) -> Result<v1::DeletePolicyVersionResponse, HandlerError> {
         let name = parse_customer_policy_name(&request.policy_name)?;
         commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
             model::delete_policy_version(ctx, by, &name, request.version)
         })
         .await?;
-        Ok(Response::new(v1::DeletePolicyVersionResponse {}))
+        Ok(v1::DeletePolicyVersionResponse {})
     }
 
     /// Handles `PutInlinePolicy`: creates or replaces a policy that belongs to one user, role or
     /// group.
     async fn put_inline_policy(
         &self,
-        request: Request<v1::PutInlinePolicyRequest>,
-    ) -> Result<Response<v1::PutInlinePolicyResponse>, Status> {
-        let (caller, request) = self.accept_iam_request(request)?;
-        let name = InlinePolicyName::new(&request.holder, request.policy_name)
-            .map_err(refusal_to_status)?;
-        let document =
-            ParsedPolicy::new(PolicyKind::Inline, request.document).map_err(refusal_to_status)?;
+        caller: UnverifiedCaller,
+        request: v1::PutInlinePolicyRequest,
+    ) -> Result<v1::PutInlinePolicyResponse, HandlerError> {
+        let name = InlinePolicyName::new(&request.holder, request.policy_name)?;
+        let document = ParsedPolicy::new(PolicyKind::Inline, request.document)?;
         let advice = commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
             model::set_inline_policy(ctx, by, &name, Some(&document))
         })
         .await?;
-        Ok(Response::new(v1::PutInlinePolicyResponse {
-            unchanged: caller.changed_nothing(),
-            advice,
-        }))
+        Ok(v1::PutInlinePolicyResponse { unchanged: caller.changed_nothing(), advice })
     }
 
     async fn get_inline_policy(
         &self,
-        request: Request<v1::GetInlinePolicyRequest>,
-    ) -> Result<Response<v1::GetInlinePolicyResponse>, Status> {
-        let (caller, request) = self.accept_iam_request(request)?;
-        let name = InlinePolicyName::new(&request.holder, request.policy_name)
-            .map_err(refusal_to_status)?;
+        caller: UnverifiedCaller,
+        request: v1::GetInlinePolicyRequest,
+    ) -> Result<v1::GetInlinePolicyResponse, HandlerError> {
+        let name = InlinePolicyName::new(&request.holder, request.policy_name)?;
         let document = read(&self.core, &caller, Operation::GetInlinePolicy, None, |ctx, by| {
             model::get_inline_policy(ctx, by, &name)
         })
         .await?;
-        Ok(Response::new(v1::GetInlinePolicyResponse { document }))
+        Ok(v1::GetInlinePolicyResponse { document })
     }
 
     async fn delete_inline_policy(
         &self,
-        request: Request<v1::DeleteInlinePolicyRequest>,
-    ) -> Result<Response<v1::DeleteInlinePolicyResponse>, Status> {
-        let (caller, request) = self.accept_iam_request(request)?;
-        let name = InlinePolicyName::new(&request.holder, request.policy_name)
-            .map_err(refusal_to_status)?;
+        caller: UnverifiedCaller,
+        request: v1::DeleteInlinePolicyRequest,
+    ) -> Result<v1::DeleteInlinePolicyResponse, HandlerError> {
+        let name = InlinePolicyName::new(&request.holder, request.policy_name)?;
         commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
             model::set_inline_policy(ctx, by, &name, None)
         })
         .await?;
-        Ok(Response::new(v1::DeleteInlinePolicyResponse {}))
-    }
-
-    /// Handles `ListPolicyHolders`: lists the users, roles and groups that have a policy attached,
-    /// or as their boundary.
-    async fn list_policy_holders(
-        &self,
-        request: Request<v1::ListPolicyHoldersRequest>,
-    ) -> Result<Response<v1::ListPolicyHoldersResponse>, Status> {
-        let (caller, request) = self.accept_iam_request(request)?;
-        review::list_policy_holders(&self.core, &caller, request).await.map(Response::new)
-    }
-
-    async fn list_group_members(
-        &self,
-        request: Request<v1::ListGroupMembersRequest>,
-    ) -> Result<Response<v1::ListGroupMembersResponse>, Status> {
-        let (caller, request) = self.accept_iam_request(request)?;
-        review::list_group_members(&self.core, &caller, request).await.map(Response::new)
-    }
-
-    /// Handles `ListPrincipalGrants`: lists the grants on any key whose grantee is a given user or
-    /// role.
-    async fn list_principal_grants(
-        &self,
-        request: Request<v1::ListPrincipalGrantsRequest>,
-    ) -> Result<Response<v1::ListPrincipalGrantsResponse>, Status> {
-        let (caller, request) = self.accept_iam_request(request)?;
-        review::list_principal_grants(&self.core, &caller, request).await.map(Response::new)
-    }
-
-    /// Handles `ListKeyUsers`: lists the users and roles that can use a key.
-    async fn list_key_users(
-        &self,
-        request: Request<v1::ListKeyUsersRequest>,
-    ) -> Result<Response<v1::ListKeyUsersResponse>, Status> {
-        let (caller, request) = self.accept_iam_request(request)?;
-        review::list_key_users(&self.core, &caller, request).await.map(Response::new)
-    }
-
-    /// Handles `ListEffectiveAccess`: lists who can use or change keys, or can get that access.
-    async fn list_effective_access(
-        &self,
-        request: Request<v1::ListEffectiveAccessRequest>,
-    ) -> Result<Response<v1::ListEffectiveAccessResponse>, Status> {
-        let (caller, request) = self.accept_iam_request(request)?;
-        effective_access::list(&self.core, &caller, request).await.map(Response::new)
-    }
-
-    /// Handles `CheckOwnRights`: says which look-ups of the caller would be denied.
-    async fn check_own_rights(
-        &self,
-        request: Request<v1::CheckOwnRightsRequest>,
-    ) -> Result<Response<v1::CheckOwnRightsResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        review::check_own_rights(&self.core, &caller, request.into_inner()).await.map(Response::new)
+        Ok(v1::DeleteInlinePolicyResponse {})
     }
 
     /// Handles `GetAccessKey`: returns an access key's metadata and owner, without its secret.
     async fn get_access_key(
         &self,
-        request: Request<v1::GetAccessKeyRequest>,
-    ) -> Result<Response<v1::GetAccessKeyResponse>, Status> {
-        let (caller, request) = self.accept_iam_request(request)?;
-        let id = model::parse_access_key_id("access_key_id", &request.access_key_id)
-            .map_err(refusal_to_status)?;
+        caller: UnverifiedCaller,
+        request: v1::GetAccessKeyRequest,
+    ) -> Result<v1::GetAccessKeyResponse, HandlerError> {
+        let id = model::parse_access_key_id("access_key_id", &request.access_key_id)?;
         let (view, principal_name) =
             read(&self.core, &caller, Operation::GetAccessKey, None, |ctx, by| {
                 model::get_access_key(ctx, by, id)
             })
             .await?;
-        Ok(Response::new(v1::GetAccessKeyResponse {
-            access_key: Some(access_key_metadata(view)),
-            principal_name,
-        }))
+        Ok(v1::GetAccessKeyResponse { access_key: Some(access_key_metadata(view)), principal_name })
     }
 
     /// Handles `CreateIdentityProvider`: registers an OIDC provider, whose tokens can then be
     /// exchanged for role sessions.
     async fn create_identity_provider(
         &self,
-        request: Request<v1::CreateIdentityProviderRequest>,
-    ) -> Result<Response<v1::CreateIdentityProviderResponse>, Status> {
-        let (caller, request) = self.accept_iam_request(request)?;
+        caller: UnverifiedCaller,
+        request: v1::CreateIdentityProviderRequest,
+    ) -> Result<v1::CreateIdentityProviderResponse, HandlerError> {
         let v1::CreateIdentityProviderRequest { url, audiences, thumbprints, tags } = request;
         let new = parse_identity_provider_change(v1::UpdateIdentityProviderRequest {
             url: url.clone(),
@@ -345,51 +265,37 @@ impl IamService {
             Ok(decided.map(|()| ctx.cluster.provider_arn(&new.name)))
         })
         .await?;
-        Ok(Response::new(v1::CreateIdentityProviderResponse { arn }))
+        Ok(v1::CreateIdentityProviderResponse { arn })
     }
 
     /// Handles `GetIdentityProvider`: returns the settings of a registered OIDC provider.
     async fn get_identity_provider(
         &self,
-        request: Request<v1::GetIdentityProviderRequest>,
-    ) -> Result<Response<v1::GetIdentityProviderResponse>, Status> {
-        let (caller, request) = self.accept_iam_request(request)?;
-        let name = model::provider_name("url", &request.url).map_err(refusal_to_status)?;
+        caller: UnverifiedCaller,
+        request: v1::GetIdentityProviderRequest,
+    ) -> Result<v1::GetIdentityProviderResponse, HandlerError> {
+        let name = model::provider_name("url", &request.url)?;
         let provider =
             read(&self.core, &caller, Operation::GetIdentityProvider, None, |ctx, by| {
                 let found = model::get_identity_provider(ctx, by, &name)?;
                 Ok(found.map(|found| messages::identity_provider_message(ctx.cluster, found)))
             })
             .await?;
-        Ok(Response::new(v1::GetIdentityProviderResponse { provider: Some(provider) }))
+        Ok(v1::GetIdentityProviderResponse { provider: Some(provider) })
     }
 
     /// Handles `UpdateIdentityProvider`: changes the audiences, thumbprints or tags of an OIDC
     /// provider.
     async fn update_identity_provider(
         &self,
-        request: Request<v1::UpdateIdentityProviderRequest>,
-    ) -> Result<Response<v1::UpdateIdentityProviderResponse>, Status> {
-        let (caller, request) = self.accept_iam_request(request)?;
+        caller: UnverifiedCaller,
+        request: v1::UpdateIdentityProviderRequest,
+    ) -> Result<v1::UpdateIdentityProviderResponse, HandlerError> {
         let change = parse_identity_provider_change(request)?;
         commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
             model::update_identity_provider(ctx, by, &change)
         })
         .await?;
-        Ok(Response::new(v1::UpdateIdentityProviderResponse {
-            unchanged: caller.changed_nothing(),
-        }))
-    }
-
-    /// Handles `ListAssumableRoles`: lists the roles that can be assumed with an identity
-    /// provider's token.
-    async fn list_assumable_roles(
-        &self,
-        request: Request<v1::ListAssumableRolesRequest>,
-    ) -> Result<Response<v1::ListAssumableRolesResponse>, Status> {
-        let (caller, request) = self.accept_iam_request(request)?;
-        web_identity::list_assumable_roles(&self.core, &self.provider_keys, &caller, request)
-            .await
-            .map(Response::new)
+        Ok(v1::UpdateIdentityProviderResponse { unchanged: caller.changed_nothing() })
     }
 }

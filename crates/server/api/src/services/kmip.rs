@@ -12,7 +12,7 @@ use strongroom_kmip::{
     Rekey, TtlvItem,
 };
 use strongroom_model::{
-    AuthenticatedCaller, DecisionContext, PrincipalReference, ReadError, RowTable,
+    AuthenticatedCaller, DecisionContext, PrincipalReference, ReadError, Refusal, RowTable,
     kmip::{self, KmipAdminUpdate, KmipObjectView},
 };
 use strongroom_node::{
@@ -24,10 +24,11 @@ use strongroom_node::{
     core::NodeCore,
 };
 use strongroom_wire::v1::{self, KmipChange};
-use tonic::{Request, Response, Status};
+use tonic::Status;
 
 use super::{
     convert::{page_of_ids, parse_page_limit},
+    handler::HandlerError,
     markers::MarkerCodec,
 };
 
@@ -194,8 +195,8 @@ fn object_row_ids(
 pub(crate) struct KmipService(pub(crate) Arc<NodeCore>);
 
 /// Parses a request's `user` field, which names the owner of KMIP objects.
-fn parse_kmip_owner(text: &str) -> Result<PrincipalReference, Status> {
-    PrincipalReference::parse("user", text).map_err(|refusal| errors::refused(&refusal))
+fn parse_kmip_owner(text: &str) -> Result<PrincipalReference, Refusal> {
+    PrincipalReference::parse("user", text)
 }
 
 /// Converts a KMIP object's metadata, without its secret, to the gRPC message that administrators
@@ -222,13 +223,13 @@ impl KmipService {
     /// have stored.
     async fn list_kmip_objects(
         &self,
-        request: Request<v1::ListKmipObjectsRequest>,
-    ) -> Result<Response<v1::ListKmipObjectsResponse>, Status> {
+        caller: UnverifiedCaller,
+        request: v1::ListKmipObjectsRequest,
+    ) -> Result<v1::ListKmipObjectsResponse, HandlerError> {
         /// The operation as which `ListKmipObjects` is authorised, and to which its markers are
         /// bound.
         const OPERATION: Operation = Operation::ListKmipObjects;
-        let (caller, request, core) =
-            (UnverifiedCaller::from_request(&request)?, request.into_inner(), &self.0);
+        let core = &self.0;
         // Each object can have 8 KiB of names, and clients accept responses of at most 4 MiB.
         let limit = parse_page_limit(request.limit, limits::KEYS_PAGE_DEFAULT, 400)?;
         let owner =
@@ -246,19 +247,19 @@ impl KmipService {
         })
         .await?;
         let next_marker = listing.next_marker(core, next.as_deref())?;
-        Ok(Response::new(v1::ListKmipObjectsResponse {
+        Ok(v1::ListKmipObjectsResponse {
             objects: views.into_iter().map(kmip_object_message).collect(),
             next_marker,
-        }))
+        })
     }
 
     /// Handles `UpdateKmipObject`: lets an administrator disable, enable or name a KMIP object, or
     /// schedule or cancel its deletion.
     async fn update_kmip_object(
         &self,
-        request: Request<v1::UpdateKmipObjectRequest>,
-    ) -> Result<Response<v1::UpdateKmipObjectResponse>, Status> {
-        let (caller, request) = (UnverifiedCaller::from_request(&request)?, request.into_inner());
+        caller: UnverifiedCaller,
+        request: v1::UpdateKmipObjectRequest,
+    ) -> Result<v1::UpdateKmipObjectResponse, HandlerError> {
         let (update, effect) = match request.change() {
             KmipChange::Disable => (KmipAdminUpdate::Disable, RequestEffect::Change),
             KmipChange::Enable => (KmipAdminUpdate::Enable, RequestEffect::Change),
@@ -270,11 +271,13 @@ impl KmipService {
                 (KmipAdminUpdate::GiveName(&request.name), RequestEffect::Change)
             }
             KmipChange::Unspecified => {
-                return Err(errors::invalid_argument("change", "is required"));
+                return Err(errors::invalid_argument("change", "is required").into());
             }
         };
         if request.change() != KmipChange::GiveName && !request.name.is_empty() {
-            return Err(errors::invalid_argument("name", "is only for KMIP_CHANGE_GIVE_NAME"));
+            return Err(
+                errors::invalid_argument("name", "is only for KMIP_CHANGE_GIVE_NAME").into()
+            );
         }
         let owner = parse_kmip_owner(&request.user)?;
         let id = request
@@ -285,9 +288,9 @@ impl KmipService {
             kmip::update_object(ctx, by, (&owner, id), update)
         })
         .await?;
-        Ok(Response::new(v1::UpdateKmipObjectResponse {
+        Ok(v1::UpdateKmipObjectResponse {
             unchanged: caller.changed_nothing(),
             object: Some(kmip_object_message(view)),
-        }))
+        })
     }
 }

@@ -26,9 +26,9 @@ use strongroom_node::{
 };
 use strongroom_policy::{Action, ActionResourceType, Key, PolicyDocument, PolicyKind};
 use strongroom_wire::v1::{self, SignatureRejection};
-use tonic::{Request, Response, Status};
+use tonic::Status;
 
-use super::crypto::item_error;
+use super::{crypto::item_error, handler::HandlerError};
 
 /// Implements the gRPC service `strongroom.v1.Objects`, which authorises S3 requests for gateways
 /// and returns their data keys.
@@ -41,14 +41,14 @@ impl ObjectsService {
     /// whether the signer may make the request.
     async fn access_object(
         &self,
-        request: Request<v1::AccessObjectRequest>,
-    ) -> Result<Response<v1::AccessObjectResponse>, Status> {
-        let gateway = UnverifiedCaller::from_request(&request)?;
-        let response = decide_s3_access(&self.0, &gateway, request.into_inner()).await?;
-        Ok(Response::new(response.unwrap_or_else(|rejection| v1::AccessObjectResponse {
+        gateway: UnverifiedCaller,
+        request: v1::AccessObjectRequest,
+    ) -> Result<v1::AccessObjectResponse, HandlerError> {
+        let response = decide_s3_access(&self.0, &gateway, request).await?;
+        Ok(response.unwrap_or_else(|rejection| v1::AccessObjectResponse {
             rejection: rejection.into(),
             ..Default::default()
-        })))
+        }))
     }
 }
 

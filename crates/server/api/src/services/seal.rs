@@ -27,11 +27,12 @@ use strongroom_node::{
     },
     secrets::{lifecycle::NodePhase, records},
 };
-use strongroom_wire::AuditedRequest;
 use strongroom_wire::v1;
 use tokio::sync::{Semaphore, SemaphorePermit};
-use tonic::{Request, Response, Status};
+use tonic::Status;
 use zeroize::{Zeroize as _, Zeroizing};
+
+use super::handler::{HandlerError, NoCaller};
 
 /// Interval between checks whether the state has been rebuilt from the Raft log.
 const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -270,9 +271,9 @@ impl SealService {
         &self,
         operation: Operation,
         outcome: Result<T, ShareSubmitError>,
-    ) -> Result<Response<T>, Status> {
+    ) -> Result<T, Status> {
         match outcome {
-            Ok(response) => Ok(Response::new(response)),
+            Ok(response) => Ok(response),
             Err(ShareSubmitError::Call(status)) => Err(status),
             Err(ShareSubmitError::Share(refusal)) => {
                 Err(self.refuse_share(operation, &refusal).await)
@@ -302,8 +303,8 @@ struct WipedOnDrop<T> {
 }
 
 impl<T> WipedOnDrop<T> {
-    fn new(request: Request<T>, wipe: fn(&mut T)) -> Self {
-        Self { message: request.into_inner(), wipe }
+    fn new(message: T, wipe: fn(&mut T)) -> Self {
+        Self { message, wipe }
     }
 }
 
@@ -313,15 +314,14 @@ impl<T> Drop for WipedOnDrop<T> {
     }
 }
 
-/// Returns the request's caller, or fails unless it has an operator's certificate.
-pub(super) fn require_operator_certificate(
-    request: &Request<impl AuditedRequest>,
-) -> Result<UnverifiedCaller, Status> {
-    let caller = Some(UnverifiedCaller::from_request(request)?)
-        .filter(|caller| caller.operator_name().is_some());
-    caller.ok_or_else(|| {
-        errors::denied("this call needs an operator's certificate of the cluster's CA")
-    })
+/// Fails unless the caller has an operator's certificate.
+pub(super) fn require_operator_certificate(caller: &UnverifiedCaller) -> Result<(), Status> {
+    if caller.operator_name().is_none() {
+        return Err(errors::denied(
+            "this call needs an operator's certificate of the cluster's CA",
+        ));
+    }
+    Ok(())
 }
 
 /// Maps why a share was refused, such as a typo or an old seal epoch, to the API's error reason.
@@ -378,37 +378,39 @@ impl SealService {
     /// certificate.
     async fn init(
         &self,
-        request: Request<v1::InitRequest>,
-    ) -> Result<Response<v1::InitResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
+        caller: UnverifiedCaller,
+        request: v1::InitRequest,
+    ) -> Result<v1::InitResponse, HandlerError> {
         if caller.operator_name().is_none() {
-            return Err(errors::denied("init needs an operator's certificate of the cluster's CA"));
+            return Err(
+                errors::denied("init needs an operator's certificate of the cluster's CA").into()
+            );
         }
-        init::init(&self.core, &caller, request.into_inner()).await.map(Response::new)
+        Ok(init::init(&self.core, &caller, request).await?)
     }
 
     /// Handles `SubmitShare`: accepts one share of the root key towards unsealing this node, and
     /// returns the seal status.
     async fn submit_share(
         &self,
-        request: Request<v1::SubmitShareRequest>,
-    ) -> Result<Response<v1::SubmitShareResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
+        caller: UnverifiedCaller,
+        request: v1::SubmitShareRequest,
+    ) -> Result<v1::SubmitShareResponse, HandlerError> {
         // Wipe the share however this call ends.
-        let share = Zeroizing::new(request.into_inner().share);
+        let share = Zeroizing::new(request.share);
         let _entry = self.acquire_share_entry_permit(&caller)?;
         self.enter_share(&caller, &share).await?;
         let status = Some(seal_status(&self.core));
-        Ok(Response::new(v1::SubmitShareResponse { status }))
+        Ok(v1::SubmitShareResponse { status })
     }
 
     /// Handles `ResetUnseal`: discards the shares entered so far, and seals a node that does not
     /// serve yet.
     async fn reset_unseal(
         &self,
-        request: Request<v1::ResetUnsealRequest>,
-    ) -> Result<Response<v1::ResetUnsealResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
+        caller: UnverifiedCaller,
+        _: v1::ResetUnsealRequest,
+    ) -> Result<v1::ResetUnsealResponse, HandlerError> {
         self.require_operator(&caller, Operation::ResetUnseal).await?;
         let sealed = unseal::reset(&self.core);
         self.core
@@ -423,16 +425,16 @@ impl SealService {
             self.require_wiped().await?;
         }
         let status = Some(seal_status(&self.core));
-        Ok(Response::new(v1::ResetUnsealResponse { status }))
+        Ok(v1::ResetUnsealResponse { status })
     }
 
     /// Handles `SealNode`: wipes the root key and all other secrets from this node's memory, until
     /// shares unseal it again.
     async fn seal_node(
         &self,
-        request: Request<v1::SealNodeRequest>,
-    ) -> Result<Response<v1::SealNodeResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
+        caller: UnverifiedCaller,
+        _: v1::SealNodeRequest,
+    ) -> Result<v1::SealNodeResponse, HandlerError> {
         self.require_operator(&caller, Operation::Seal).await?;
         // Drop the caller's token, which must be wiped with the other secrets.
         let mut caller = caller;
@@ -446,175 +448,174 @@ impl SealService {
         if sealed {
             tracing::warn!("sealed; all secrets are wiped from this node's memory");
         }
-        stored.map(|()| Response::new(v1::SealNodeResponse {}))
+        stored?;
+        Ok(v1::SealNodeResponse {})
     }
 
     /// Handles `BeginEmergencyAccess`: starts the ceremony in which share holders make somebody an
     /// administrator.
     async fn begin_emergency_access(
         &self,
-        request: Request<v1::BeginEmergencyAccessRequest>,
-    ) -> Result<Response<v1::BeginEmergencyAccessResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
+        caller: UnverifiedCaller,
+        request: v1::BeginEmergencyAccessRequest,
+    ) -> Result<v1::BeginEmergencyAccessResponse, HandlerError> {
         if caller.operator_name().is_none() {
             return Err(errors::denied(
                 "emergency access needs an operator's certificate of the cluster's CA",
-            ));
+            )
+            .into());
         }
-        emergency::begin(&self.core, &caller, request.into_inner()).await.map(Response::new)
+        Ok(emergency::begin(&self.core, &caller, request).await?)
     }
 
     /// Handles `SubmitEmergencyShare`: accepts one holder's share as approval of emergency
     /// administrator access.
     async fn submit_emergency_share(
         &self,
-        request: Request<v1::SubmitEmergencyShareRequest>,
-    ) -> Result<Response<v1::SubmitEmergencyShareResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
+        caller: UnverifiedCaller,
+        request: v1::SubmitEmergencyShareRequest,
+    ) -> Result<v1::SubmitEmergencyShareResponse, HandlerError> {
         let request = WipedOnDrop::new(request, |it| it.share.zeroize());
         let _entry = self.acquire_share_entry_permit(&caller)?;
         let submitted = emergency::submit(&self.core, &caller, &request.message).await;
-        self.respond_to_share(Operation::SubmitEmergencyShare, submitted).await
+        Ok(self.respond_to_share(Operation::SubmitEmergencyShare, submitted).await?)
     }
 
     /// Handles `BeginRekey`: starts the ceremony that replaces the root key and all shares, or
     /// reports its progress.
     async fn begin_rekey(
         &self,
-        request: Request<v1::BeginRekeyRequest>,
-    ) -> Result<Response<v1::BeginRekeyResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
+        caller: UnverifiedCaller,
+        mut request: v1::BeginRekeyRequest,
+    ) -> Result<v1::BeginRekeyResponse, HandlerError> {
         if caller.operator_name().is_none() {
             return Err(errors::denied(
                 "a rekey needs an operator's certificate of the cluster's CA",
-            ));
+            )
+            .into());
         }
-        let mut request = request.into_inner();
         let begun = rekey::begin_rekey(&self.core, &caller, &request).await;
         request.rekey_token.zeroize();
-        begun.map(Response::new)
+        Ok(begun?)
     }
 
     /// Handles `SubmitRekeyShare`: accepts a current share as approval of a new root key, or a new
     /// share as proof of its receipt.
     async fn submit_rekey_share(
         &self,
-        request: Request<v1::SubmitRekeyShareRequest>,
-    ) -> Result<Response<v1::SubmitRekeyShareResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
+        caller: UnverifiedCaller,
+        request: v1::SubmitRekeyShareRequest,
+    ) -> Result<v1::SubmitRekeyShareResponse, HandlerError> {
         let request = WipedOnDrop::new(request, |it| it.share.zeroize());
         let _entry = self.acquire_share_entry_permit(&caller)?;
         let submitted = rekey::submit_rekey_share(&self.core, &caller, &request.message).await;
-        self.respond_to_share(Operation::SubmitRekeyShare, submitted).await
+        Ok(self.respond_to_share(Operation::SubmitRekeyShare, submitted).await?)
     }
 
     /// Handles `ConfirmInit`: takes the operator's word that the new shares are stored, and unseals
     /// the node for the first time with an unsealer.
     async fn confirm_init(
         &self,
-        request: Request<v1::ConfirmInitRequest>,
-    ) -> Result<Response<v1::ConfirmInitResponse>, Status> {
-        let (caller, mut request) = (require_operator_certificate(&request)?, request.into_inner());
+        caller: UnverifiedCaller,
+        mut request: v1::ConfirmInitRequest,
+    ) -> Result<v1::ConfirmInitResponse, HandlerError> {
+        require_operator_certificate(&caller)?;
         let confirmed = unattended::confirm_init(&self.core, &caller, &request).await;
         request.init_token.zeroize();
-        confirmed.map(|()| Response::new(v1::ConfirmInitResponse {}))
+        confirmed?;
+        Ok(v1::ConfirmInitResponse {})
     }
 
     /// Handles `VerifyShare`: checks a share of the root key on an unsealed node, and records that
     /// its holder still has it.
     async fn verify_share(
         &self,
-        request: Request<v1::VerifyShareRequest>,
-    ) -> Result<Response<v1::VerifyShareResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        let mut request = request.into_inner();
+        caller: UnverifiedCaller,
+        mut request: v1::VerifyShareRequest,
+    ) -> Result<v1::VerifyShareResponse, HandlerError> {
         let share = Zeroizing::new(std::mem::take(&mut request.share));
         let _entry = self.acquire_share_entry_permit(&caller)?;
-        self.respond_to_share(
-            Operation::VerifyShare,
-            custody::verify_share(&self.core, &caller, &share, &request).await,
-        )
-        .await
+        let verified = custody::verify_share(&self.core, &caller, &share, &request).await;
+        Ok(self.respond_to_share(Operation::VerifyShare, verified).await?)
     }
 
     /// Handles `BeginHandover`: starts the ceremony in which share holders approve a new unsealer
     /// or a maintenance window.
     async fn begin_handover(
         &self,
-        request: Request<v1::BeginHandoverRequest>,
-    ) -> Result<Response<v1::BeginHandoverResponse>, Status> {
-        handover::begin(&self.core, &require_operator_certificate(&request)?, request.get_ref())
-            .await
-            .map(Response::new)
+        caller: UnverifiedCaller,
+        request: v1::BeginHandoverRequest,
+    ) -> Result<v1::BeginHandoverResponse, HandlerError> {
+        require_operator_certificate(&caller)?;
+        Ok(handover::begin(&self.core, &caller, &request).await?)
     }
 
     /// Handles `GetTerms`: returns the parameters of a handover or rekey, which a share holder
     /// reads before approving it.
     async fn get_terms(
         &self,
-        request: Request<v1::GetTermsRequest>,
-    ) -> Result<Response<v1::GetTermsResponse>, Status> {
-        handover::ceremony_parameters(&self.core, &request.get_ref().id).map(Response::new)
+        _: NoCaller,
+        request: v1::GetTermsRequest,
+    ) -> Result<v1::GetTermsResponse, HandlerError> {
+        Ok(handover::ceremony_parameters(&self.core, &request.id)?)
     }
 
     /// Handles `SubmitHandoverShare`: accepts one holder's share as approval of a new unsealer, a
     /// maintenance window or a key restore.
     async fn submit_handover_share(
         &self,
-        request: Request<v1::SubmitHandoverShareRequest>,
-    ) -> Result<Response<v1::SubmitHandoverShareResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
+        caller: UnverifiedCaller,
+        request: v1::SubmitHandoverShareRequest,
+    ) -> Result<v1::SubmitHandoverShareResponse, HandlerError> {
         let request = WipedOnDrop::new(request, |it| it.share.zeroize());
         let _entry = self.acquire_share_entry_permit(&caller)?;
         let submitted = handover::submit(&self.core, &caller, &request.message).await;
-        self.respond_to_share(Operation::SubmitHandoverShare, submitted).await
+        Ok(self.respond_to_share(Operation::SubmitHandoverShare, submitted).await?)
     }
 
     /// Handles `TestUnsealers`: checks whether each key file, token or key service for auto-unseal
     /// works on this node.
     async fn test_unsealers(
         &self,
-        request: Request<v1::TestUnsealersRequest>,
-    ) -> Result<Response<v1::TestUnsealersResponse>, Status> {
-        require_operator_certificate(&request)?;
-        Ok(Response::new(v1::TestUnsealersResponse {
-            unsealers: unsealers::test_all_unsealers(&self.core).await,
-        }))
+        caller: UnverifiedCaller,
+        _: v1::TestUnsealersRequest,
+    ) -> Result<v1::TestUnsealersResponse, HandlerError> {
+        require_operator_certificate(&caller)?;
+        Ok(v1::TestUnsealersResponse { unsealers: unsealers::test_all_unsealers(&self.core).await })
     }
 
     /// Handles `RemoveUnsealer`: stops the cluster from using one key file, token or key service
     /// for auto-unseal.
     async fn remove_unsealer(
         &self,
-        request: Request<v1::RemoveUnsealerRequest>,
-    ) -> Result<Response<v1::RemoveUnsealerResponse>, Status> {
-        unsealers::remove(
-            &self.core,
-            &require_operator_certificate(&request)?,
-            &request.get_ref().name,
-        )
-        .await?;
-        Ok(Response::new(v1::RemoveUnsealerResponse {}))
+        caller: UnverifiedCaller,
+        request: v1::RemoveUnsealerRequest,
+    ) -> Result<v1::RemoveUnsealerResponse, HandlerError> {
+        require_operator_certificate(&caller)?;
+        unsealers::remove(&self.core, &caller, &request.name).await?;
+        Ok(v1::RemoveUnsealerResponse {})
     }
 
     /// Handles `CloseMaintenanceWindow`: ends the period in which restarted members get the root
     /// key from each other.
     async fn close_maintenance_window(
         &self,
-        request: Request<v1::CloseMaintenanceWindowRequest>,
-    ) -> Result<Response<v1::CloseMaintenanceWindowResponse>, Status> {
-        window::close(&self.core, &require_operator_certificate(&request)?).await?;
-        Ok(Response::new(v1::CloseMaintenanceWindowResponse {}))
+        caller: UnverifiedCaller,
+        _: v1::CloseMaintenanceWindowRequest,
+    ) -> Result<v1::CloseMaintenanceWindowResponse, HandlerError> {
+        require_operator_certificate(&caller)?;
+        window::close(&self.core, &caller).await?;
+        Ok(v1::CloseMaintenanceWindowResponse {})
     }
 
     /// Handles `MarkClusterSealed`: blocks auto-unseal until shares have unsealed a node. On
     /// request, also seals all running nodes.
     async fn mark_cluster_sealed(
         &self,
-        request: Request<v1::MarkClusterSealedRequest>,
-    ) -> Result<Response<v1::MarkClusterSealedResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        let nodes_sealed = request.get_ref().seal_nodes;
+        caller: UnverifiedCaller,
+        request: v1::MarkClusterSealedRequest,
+    ) -> Result<v1::MarkClusterSealedResponse, HandlerError> {
+        let nodes_sealed = request.seal_nodes;
         let marked = nodes_sealed || marks::is_seal_mark_needed(&self.core);
         if marked {
             self.require_operator(&caller, Operation::Seal).await?;
@@ -624,30 +625,28 @@ impl SealService {
                 marks::mark_cluster(&self.core, &caller).await?;
             }
         }
-        Ok(Response::new(v1::MarkClusterSealedResponse { marked, nodes_sealed }))
+        Ok(v1::MarkClusterSealedResponse { marked, nodes_sealed })
     }
 
     /// Handles `CancelCeremony`: discards a rekey, emergency access, handover or key restore that
     /// is waiting for shares on this node.
     async fn cancel_ceremony(
         &self,
-        request: Request<v1::CancelCeremonyRequest>,
-    ) -> Result<Response<v1::CancelCeremonyResponse>, Status> {
-        let cancelled = waiting::cancel(
-            &self.core,
-            &require_operator_certificate(&request)?,
-            &request.get_ref().kind,
-        )
-        .await?;
-        Ok(Response::new(v1::CancelCeremonyResponse { cancelled }))
+        caller: UnverifiedCaller,
+        request: v1::CancelCeremonyRequest,
+    ) -> Result<v1::CancelCeremonyResponse, HandlerError> {
+        require_operator_certificate(&caller)?;
+        let cancelled = waiting::cancel(&self.core, &caller, &request.kind).await?;
+        Ok(v1::CancelCeremonyResponse { cancelled })
     }
 
     /// Handles `SealStatus`: returns whether this node is sealed, and how many shares were entered.
     /// Needs no login.
     async fn seal_status(
         &self,
-        _: Request<v1::SealStatusRequest>,
-    ) -> Result<Response<v1::SealStatusResponse>, Status> {
-        Ok(Response::new(seal_status(&self.core)))
+        _: NoCaller,
+        _: v1::SealStatusRequest,
+    ) -> Result<v1::SealStatusResponse, HandlerError> {
+        Ok(seal_status(&self.core))
     }
 }

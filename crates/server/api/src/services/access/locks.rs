@@ -15,12 +15,13 @@ use strongroom_node::commit::{
 use strongroom_operations::Reason;
 use strongroom_server_common::statuses;
 use strongroom_wire::v1;
-use tonic::{Request, Response, Status};
+use tonic::Status;
 use zeroize::Zeroizing;
 
-use super::{AccessService, refusal_to_status};
+use super::AccessService;
 use crate::services::{
     convert::page_of_ids,
+    handler::HandlerError,
     scan::{ScopedListRequest, TablePageScan},
 };
 
@@ -40,12 +41,12 @@ impl AccessService {
     /// them from getting new ones.
     pub(super) async fn lock_out(
         &self,
-        request: Request<v1::LockOutRequest>,
-    ) -> Result<Response<v1::LockOutResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        let texts = Zeroizing::new(request.into_inner().suspects);
+        caller: UnverifiedCaller,
+        request: v1::LockOutRequest,
+    ) -> Result<v1::LockOutResponse, HandlerError> {
+        let texts = Zeroizing::new(request.suspects);
         if !(1..=limits::SUSPECTS_MAX).contains(&texts.len()) {
-            return Err(errors::invalid_argument("suspects", "must have 1 to 256 items"));
+            return Err(errors::invalid_argument("suspects", "must have 1 to 256 items").into());
         }
         let suspects = &Vec::from_iter(texts.iter().map(|text| LockOutSuspect::parse(text)));
         let administrator_tokens = &self.find_administrator_tokens(&caller, suspects).await?;
@@ -63,9 +64,9 @@ impl AccessService {
             }
             persons => persons?,
         };
-        Ok(Response::new(v1::LockOutResponse {
+        Ok(v1::LockOutResponse {
             persons: persons.into_iter().map(locked_person_message).collect(),
-        }))
+        })
     }
 
     /// Finds the rows of the administrators' tokens that never expire, if the lock-out decision
@@ -111,31 +112,30 @@ impl AccessService {
     /// Handles `Unlock`: lets a person who was locked out get credentials again.
     pub(super) async fn unlock(
         &self,
-        request: Request<v1::UnlockRequest>,
-    ) -> Result<Response<v1::UnlockResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        let name = LockOutSuspect::parse_name("principal", &request.get_ref().principal)
-            .map_err(refusal_to_status)?;
+        caller: UnverifiedCaller,
+        request: v1::UnlockRequest,
+    ) -> Result<v1::UnlockResponse, HandlerError> {
+        let name = LockOutSuspect::parse_name("principal", &request.principal)?;
         // The name is not part of the read set, so the node must be up to date.
         commit(&self.core, &caller, RequestEffect::Schedule, |ctx, by, _| {
             model::unlock(ctx, by, &name)
         })
         .await?;
-        Ok(Response::new(v1::UnlockResponse { unchanged: caller.changed_nothing() }))
+        Ok(v1::UnlockResponse { unchanged: caller.changed_nothing() })
     }
 
     /// Handles `ListLockOuts`: returns a page of the people who are barred from getting
     /// credentials.
     pub(super) async fn list_lock_outs(
         &self,
-        request: Request<v1::ListLockOutsRequest>,
-    ) -> Result<Response<v1::ListLockOutsResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
+        caller: UnverifiedCaller,
+        request: v1::ListLockOutsRequest,
+    ) -> Result<v1::ListLockOutsResponse, HandlerError> {
         let list = ScopedListRequest {
             operation: Operation::ListLockOuts,
             path_prefix: "",
             filter: &(),
-            marker: &request.get_ref().marker,
+            marker: &request.marker,
         };
         let (persons, next_marker) = list
             .read(&self.core, &caller, |ctx, scope, after| {
@@ -149,6 +149,6 @@ impl AccessService {
                 })
             })
             .await?;
-        Ok(Response::new(v1::ListLockOutsResponse { persons, next_marker }))
+        Ok(v1::ListLockOutsResponse { persons, next_marker })
     }
 }

@@ -30,8 +30,10 @@ use strongroom_operations::{DenialKind, Reason};
 use strongroom_wire::v1;
 use tonic::{Code, Status};
 
-use super::{parse_session_name, refusal_to_status, session_response, with_session_limits};
-use crate::services::{markers::MarkerCodec, scan::TablePageScan};
+use super::{AccessService, parse_session_name, session_response, with_session_limits};
+use crate::services::{
+    handler::HandlerError, iam::IamService, markers::MarkerCodec, scan::TablePageScan,
+};
 
 /// How long to wait for this node to catch up if a provider is unknown, since it may just have been
 /// created through another node.
@@ -42,57 +44,64 @@ fn invalid_identity_token_error(message: &str) -> Status {
     errors::invalid_message(Reason::InvalidIdentityToken, message)
 }
 
-/// Starts a role session for the holder of an identity provider's token.
-pub(super) async fn assume_role(
-    core: &NodeCore,
-    keys: &ProviderKeyCache,
-    caller: UnverifiedCaller,
-    request: v1::AssumeRoleWithWebIdentityRequest,
-) -> Result<v1::AssumeRoleResponse, Status> {
-    let validated = AssumeRole::new(
-        &request.role,
-        parse_session_name(&request.session_name)?,
-        request.duration_seconds,
-        String::new(),
-        request.policy,
-    )
-    .map_err(refusal_to_status)?;
-    let VerifiedWebIdentity { applicant, audience, warning } = authenticate_web_identity(
-        core,
-        keys,
-        &caller,
-        &request.web_identity_token,
-        &request.session_name,
-    )
-    .await?;
-    let validated = with_session_limits(validated, request.policy_arns, applicant.labels.clone())?;
-    let role = model::parse_role_reference("role", &request.role).map_err(refusal_to_status)?;
-    let caller =
-        caller.with_credentials(RequestCredentials::WebIdentity(applicant.web_identity_for(role)));
-    let session = commit(core, &caller, RequestEffect::Schedule, |ctx, by, entropy| {
-        model::assume_role(ctx, by, &validated, entropy)
-    });
-    let session = session.await;
-    if session.as_ref().is_err_and(|status| status.code() == Code::Unauthenticated) {
-        record_refusal(core, &caller, &applicant, &format!("there is no role {}", request.role))
+impl AccessService {
+    /// Starts a role session for the holder of an identity provider's token.
+    pub(super) async fn assume_role_with_web_identity(
+        &self,
+        caller: UnverifiedCaller,
+        request: v1::AssumeRoleWithWebIdentityRequest,
+    ) -> Result<v1::AssumeRoleResponse, HandlerError> {
+        let core = &self.core;
+        let validated = AssumeRole::new(
+            &request.role,
+            parse_session_name(&request.session_name)?,
+            request.duration_seconds,
+            String::new(),
+            request.policy,
+        )?;
+        let VerifiedWebIdentity { applicant, audience, warning } = authenticate_web_identity(
+            core,
+            &self.provider_keys,
+            &caller,
+            &request.web_identity_token,
+            &request.session_name,
+        )
+        .await?;
+        let validated =
+            with_session_limits(validated, request.policy_arns, applicant.labels.clone())?;
+        let role = model::parse_role_reference("role", &request.role)?;
+        let caller = caller
+            .with_credentials(RequestCredentials::WebIdentity(applicant.web_identity_for(role)));
+        let session = commit(core, &caller, RequestEffect::Schedule, |ctx, by, entropy| {
+            model::assume_role(ctx, by, &validated, entropy)
+        });
+        let session = session.await;
+        if session.as_ref().is_err_and(|status| status.code() == Code::Unauthenticated) {
+            record_refusal(
+                core,
+                &caller,
+                &applicant,
+                &format!("there is no role {}", request.role),
+            )
             .await;
-    }
-    let warning = warning.map(|warning| format!(": {warning}")).unwrap_or_default();
-    let session = session.map_err(|status| match status.code() {
-        // Return the same error in both cases, so that callers who can't assume a role don't learn
-        // whether it exists.
-        Code::Unauthenticated | Code::PermissionDenied => {
-            refusal_to_status(Refusal::not_authorised(
-                Operation::AssumeRoleWithWebIdentity,
-                DenialKind::TrustPolicy,
-                &format!("not authorized to perform sts:AssumeRoleWithWebIdentity{warning}"),
-                "",
-            ))
         }
-        _ => status,
-    })?;
-    let SignInApplicant { subject, provider, .. } = applicant;
-    Ok(v1::AssumeRoleResponse { subject, audience, provider, ..session_response(session) })
+        let warning = warning.map(|warning| format!(": {warning}")).unwrap_or_default();
+        let session = session.map_err(|status| match status.code() {
+            // Return the same error in both cases, so that callers who can't assume a role don't
+            // learn whether it exists.
+            Code::Unauthenticated | Code::PermissionDenied => {
+                errors::refused(&Refusal::not_authorised(
+                    Operation::AssumeRoleWithWebIdentity,
+                    DenialKind::TrustPolicy,
+                    &format!("not authorized to perform sts:AssumeRoleWithWebIdentity{warning}"),
+                    "",
+                ))
+            }
+            _ => status,
+        })?;
+        let SignInApplicant { subject, provider, .. } = applicant;
+        Ok(v1::AssumeRoleResponse { subject, audience, provider, ..session_response(session) })
+    }
 }
 
 /// Looks up an identity provider's settings. If this node doesn't know the provider, catches up and
@@ -109,7 +118,9 @@ async fn find_provider(
             model::migration::require_provider_released(ctx, name)
                 .map(|()| model::find_identity_provider(ctx, name))
         });
-        found.map_err(refusal_to_status)?.map_err(|error| errors::internal(&error))
+        found
+            .map_err(|refusal| errors::refused(&refusal))?
+            .map_err(|error| errors::internal(&error))
     };
     // This node may not yet know that the provider was created, or that its hold has ended.
     if let Ok(Some(found)) = find() {
@@ -176,11 +187,11 @@ async fn authenticate_web_identity(
     caller: &UnverifiedCaller,
     token: &str,
     session: &str,
-) -> Result<VerifiedWebIdentity, Status> {
+) -> Result<VerifiedWebIdentity, HandlerError> {
     let session = parse_session_name(session)?;
     let token = token.trim();
     if token.is_empty() {
-        return Err(errors::invalid_argument("web_identity_token", "is required"));
+        return Err(errors::invalid_argument("web_identity_token", "is required").into());
     }
     let issuer = unverified_issuer(token)
         .ok_or_else(|| invalid_identity_token_error(&TokenError::Malformed.to_string()))?;
@@ -192,12 +203,14 @@ async fn authenticate_web_identity(
     if settings.unconfirmed {
         return Err(invalid_identity_token_error(
             "the provider is off until an administrator sets it again: see `strongroom doctor`",
-        ));
+        )
+        .into());
     }
     if issuer != settings.issuer {
         return Err(invalid_identity_token_error(&format!(
             "the provider's URL in the cluster must be exactly {issuer}"
-        )));
+        ))
+        .into());
     }
     let identity = verify_token(core, keys, caller, token, &settings).await?;
 
@@ -221,72 +234,76 @@ async fn authenticate_web_identity(
         let problem = format!("the token lacks the required claim {claim}");
         record_refusal(core, caller, &applicant, &problem).await;
         let advice = "sign in with the scope that adds it, such as `--scope groups`";
-        return Err(invalid_identity_token_error(&format!("{problem}: {advice}")));
+        return Err(invalid_identity_token_error(&format!("{problem}: {advice}")).into());
     }
     if let Err(refusal) = &labels {
         record_refusal(core, caller, &applicant, &refusal.to_string()).await;
     }
-    applicant.labels = labels.map_err(refusal_to_status)?;
+    applicant.labels = labels?;
     Ok(VerifiedWebIdentity { applicant, audience: identity.audience, warning })
 }
 
-/// Handles `ListAssumableRoles`: lists the roles whose trust policies accept the holder of a token.
-pub(crate) async fn list_assumable_roles(
-    core: &Arc<NodeCore>,
-    keys: &ProviderKeyCache,
-    caller: &UnverifiedCaller,
-    request: v1::ListAssumableRolesRequest,
-) -> Result<v1::ListAssumableRolesResponse, Status> {
-    let VerifiedWebIdentity { applicant, .. } = authenticate_web_identity(
-        core,
-        keys,
-        caller,
-        &request.web_identity_token,
-        &request.session_name,
-    )
-    .await?;
-    let listing = MarkerCodec::new(Operation::AssumeRoleWithWebIdentity, &());
-    let after = listing.decode_position(core, &request.marker)?;
-    core.lifecycle.wait_for_scrub(caller.deadline().0).await;
-    core.replica.reads.wait(caller.deadline().0).await.map_err(|_| errors::no_quorum())?;
-    let search_slot = acquire_search_slot(core, caller).await?;
-    let secrets = core.lifecycle.serving_secrets().map_err(|phase| errors::sealed(phase.name()))?;
+impl IamService {
+    /// Handles `ListAssumableRoles`: lists the roles whose trust policies accept the holder of a
+    /// token.
+    pub(in crate::services) async fn list_assumable_roles(
+        &self,
+        caller: UnverifiedCaller,
+        request: v1::ListAssumableRolesRequest,
+    ) -> Result<v1::ListAssumableRolesResponse, HandlerError> {
+        let core = &self.core;
+        let VerifiedWebIdentity { applicant, .. } = authenticate_web_identity(
+            core,
+            &self.provider_keys,
+            &caller,
+            &request.web_identity_token,
+            &request.session_name,
+        )
+        .await?;
+        let listing = MarkerCodec::new(Operation::AssumeRoleWithWebIdentity, &());
+        let after = listing.decode_position(core, &request.marker)?;
+        core.lifecycle.wait_for_scrub(caller.deadline().0).await;
+        core.replica.reads.wait(caller.deadline().0).await.map_err(|_| errors::no_quorum())?;
+        let search_slot = acquire_search_slot(core, &caller).await?;
+        let secrets =
+            core.lifecycle.serving_secrets().map_err(|phase| errors::sealed(phase.name()))?;
 
-    let node = Arc::clone(core);
-    let search = search_slot.spawn(move || {
-        let mut near_misses = Vec::new();
-        let page = internal_transactions::decide_on(&node, &secrets, |ctx| {
-            let scan = TablePageScan {
-                table: RowTable::RoleTrusts,
-                after: after.as_deref(),
-                limit: limits::POLICIES_PAGE_DEFAULT,
-            };
-            scan.run(&node, |row| {
-                Ok(applicant
-                    .assumable_role(ctx, row, &mut near_misses)?
-                    .map(assumable_role_message))
-            })
+        let node = Arc::clone(core);
+        let search = search_slot.spawn(move || {
+            let mut near_misses = Vec::new();
+            let page = internal_transactions::decide_on(&node, &secrets, |ctx| {
+                let scan = TablePageScan {
+                    table: RowTable::RoleTrusts,
+                    after: after.as_deref(),
+                    limit: limits::POLICIES_PAGE_DEFAULT,
+                };
+                scan.run(&node, |row| {
+                    Ok(applicant
+                        .assumable_role(ctx, row, &mut near_misses)?
+                        .map(assumable_role_message))
+                })
+            });
+            (page, applicant, near_misses)
         });
-        (page, applicant, near_misses)
-    });
-    let (page, applicant, near_misses) =
-        search.await.map_err(|_| errors::fault("a search of roles failed unexpectedly"))?;
-    drop(search_slot);
-    let page = page.map_err(|error| errors::internal(&error))?;
+        let (page, applicant, near_misses) =
+            search.await.map_err(|_| errors::fault("a search of roles failed unexpectedly"))?;
+        drop(search_slot);
+        let page = page.map_err(|error| errors::internal(&error))?;
 
-    let has_seen_all = request.marker.is_empty() && page.resume_after.is_none();
-    if page.entries.is_empty() && has_seen_all {
-        let cause = match near_misses.is_empty() {
-            true => format!("no trust policy names {}", applicant.provider),
-            false => format!("no trust policy admits the token; {}", near_misses.join("; ")),
-        };
-        record_refusal(core, caller, &applicant, &cause).await;
+        let has_seen_all = request.marker.is_empty() && page.resume_after.is_none();
+        if page.entries.is_empty() && has_seen_all {
+            let cause = match near_misses.is_empty() {
+                true => format!("no trust policy names {}", applicant.provider),
+                false => format!("no trust policy admits the token; {}", near_misses.join("; ")),
+            };
+            record_refusal(core, &caller, &applicant, &cause).await;
+        }
+        Ok(v1::ListAssumableRolesResponse {
+            request_id: caller.info.request_id.to_string(),
+            roles: page.entries,
+            next_marker: listing.next_marker(core, page.resume_after.as_deref())?,
+        })
     }
-    Ok(v1::ListAssumableRolesResponse {
-        request_id: caller.info.request_id.to_string(),
-        roles: page.entries,
-        next_marker: listing.next_marker(core, page.resume_after.as_deref())?,
-    })
 }
 
 /// Converts a role that a web identity may assume to its entry in the `ListAssumableRoles`

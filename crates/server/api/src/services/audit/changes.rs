@@ -18,11 +18,11 @@ use strongroom_node::{
     replica::changes,
 };
 use strongroom_wire::v1;
-use tonic::{Request, Response, Status};
 
 use super::AuditService;
 use crate::services::{
     convert::{page_of_ids, parse_optional_key, parse_page_limit},
+    handler::HandlerError,
     markers::MarkerCodec,
     scan::{ListingPage, if_allowed},
 };
@@ -39,10 +39,9 @@ impl AuditService {
     /// previous values.
     pub(super) async fn list_changes(
         &self,
-        request: Request<v1::ListChangesRequest>,
-    ) -> Result<Response<v1::ListChangesResponse>, Status> {
-        let caller = UnverifiedCaller::from_request(&request)?;
-        let mut request = request.into_inner();
+        caller: UnverifiedCaller,
+        mut request: v1::ListChangesRequest,
+    ) -> Result<v1::ListChangesResponse, HandlerError> {
         let limit = parse_page_limit(
             std::mem::take(&mut request.limit),
             CHANGES_PAGE_DEFAULT,
@@ -72,12 +71,7 @@ impl AuditService {
         let next_marker = listing.next_marker(&self.core, page.resume_after.as_deref())?;
         let mut gaps = super::gaps::all_gaps(&self.core)?;
         gaps.retain(|gap| request.from_ms <= gap.until_ms);
-        Ok(Response::new(v1::ListChangesResponse {
-            gaps,
-            changes: page.entries,
-            next_marker,
-            complete_from_ms,
-        }))
+        Ok(v1::ListChangesResponse { gaps, changes: page.entries, next_marker, complete_from_ms })
     }
 }
 

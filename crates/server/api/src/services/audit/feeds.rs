@@ -3,10 +3,12 @@
 use strongroom_audit::Operation;
 use strongroom_base::UnixMillis;
 use strongroom_crypto::SecretBytes;
-use strongroom_jobs::audit::feeds::{
-    ExportFormat, FeedDestinationError, ReceiverUrl, certificate_expiry, open_destination,
+use strongroom_jobs::{
+    audit::feeds::{
+        ExportFormat, FeedDestinationError, ReceiverUrl, certificate_expiry, open_destination,
+    },
+    backup::probe,
 };
-use strongroom_jobs::backup::probe;
 use strongroom_model::{
     self as model, AuditFeedState, AuditRetentionState, FeedStart, FeedTarget, ObjectStoreAccess,
 };
@@ -24,8 +26,8 @@ use strongroom_wire::v1;
 use tonic::Status;
 use zeroize::Zeroize as _;
 
-use super::{search::locate_time, settings::read_audit_retention};
-use crate::services::backup::schedule::parse_store_access;
+use super::{AuditService, search::locate_time, settings::read_audit_retention};
+use crate::services::{backup::schedule::parse_store_access, handler::HandlerError};
 
 /// Refuses an audit feed's name unless it has 1 to 64 letters, digits, hyphens and underscores.
 fn require_valid_feed_name(name: &str) -> Result<(), Status> {
@@ -109,61 +111,119 @@ fn parse_feed_target(request: v1::CreateAuditFeedRequest) -> Result<FeedTarget, 
     })
 }
 
-/// Validates and commits a new audit feed, or one that replaces a feed of the same name.
-pub(super) async fn create_audit_feed(
-    core: &NodeCore,
-    caller: &UnverifiedCaller,
-    request: v1::CreateAuditFeedRequest,
-) -> Result<(), Status> {
-    let v1::CreateAuditFeedRequest { replace, from_start, .. } = request;
-    let key = model::KeyReference::parse_optional("key_id", &request.key_id);
-    let target = parse_feed_target(request)?;
-    let key = key.map_err(|refusal| errors::refused(&refusal))?;
-    // Authorise first, so that other callers can't learn from the errors what the configuration
-    // allows.
-    let retention = read_audit_retention(core, caller, Operation::CreateAuditFeed).await?;
-    let start = match (replace, from_start) {
-        (true, _) => FeedStart::Replaced,
-        (false, true) => FeedStart::Oldest(first_event_since(core, &retention, UnixMillis(0))?),
-        (false, false) => FeedStart::Now(*core.replica.audit_size.borrow()),
-    };
-    validate_and_commit_feed(core, caller, &target, key.as_ref(), start, true).await
-}
-
-/// Changes the given settings of an audit feed and keeps the others. Can also rewind its delivery
-/// to an earlier time.
-pub(super) async fn update_audit_feed(
-    core: &NodeCore,
-    caller: &UnverifiedCaller,
-    request: v1::UpdateAuditFeedRequest,
-) -> Result<v1::UpdateAuditFeedResponse, Status> {
-    let mut wiped = ZeroizingFeedRequest(request.feed.unwrap_or_default());
-    let requested = &mut wiped.0;
-    require_valid_feed_name(&requested.name)?;
-    if requested.replace || requested.from_start {
-        return Err(errors::invalid_argument("feed", "can't have replace or from_start"));
+impl AuditService {
+    /// Validates and commits a new audit feed, or one that replaces a feed of the same name.
+    pub(super) async fn create_audit_feed(
+        &self,
+        caller: UnverifiedCaller,
+        request: v1::CreateAuditFeedRequest,
+    ) -> Result<v1::CreateAuditFeedResponse, HandlerError> {
+        let core = &self.core;
+        let v1::CreateAuditFeedRequest { replace, from_start, .. } = request;
+        let key = model::KeyReference::parse_optional("key_id", &request.key_id);
+        let target = parse_feed_target(request)?;
+        let key = key?;
+        // Authorise first, so that other callers can't learn from the errors what the configuration
+        // allows.
+        let retention = read_audit_retention(core, &caller, Operation::CreateAuditFeed).await?;
+        let start = match (replace, from_start) {
+            (true, _) => FeedStart::Replaced,
+            (false, true) => FeedStart::Oldest(first_event_since(core, &retention, UnixMillis(0))?),
+            (false, false) => FeedStart::Now(*core.replica.audit_size.borrow()),
+        };
+        validate_and_commit_feed(core, &caller, &target, key.as_ref(), start, true).await?;
+        Ok(v1::CreateAuditFeedResponse {})
     }
-    if request.rewind_to_ms > core.clock.now().0 {
-        return Err(errors::invalid_argument("rewind_to_ms", "must be in the past"));
-    }
-    let retention = read_audit_retention(core, caller, Operation::UpdateAuditFeed).await?;
-    let feeds = read_feeds(core, caller, Operation::UpdateAuditFeed).await?;
-    let current = feeds.into_iter().find(|feed| feed.row.target.name == requested.name);
-    let current = current.ok_or_else(|| errors::refused(&model::Refusal::FeedNotFound))?;
-    let names_destination = !requested.destination.is_empty();
-    fill_unset_settings(requested, &current)?;
 
-    let key = model::KeyReference::parse_optional("key_id", &requested.key_id);
-    let target = parse_feed_target(std::mem::take(requested))?;
-    let rewind_to = (request.rewind_to_ms > 0)
-        .then(|| first_event_since(core, &retention, UnixMillis(request.rewind_to_ms)))
-        .transpose()?;
-    let start = FeedStart::Updated { based_on: current.row.set_at, rewind_to };
-    let key = key.map_err(|refusal| errors::refused(&refusal))?;
-    let oldest = first_event_since(core, &retention, UnixMillis(0))?;
-    validate_and_commit_feed(core, caller, &target, key.as_ref(), start, names_destination).await?;
-    let pruned_before = rewind_to.filter(|first| *first <= oldest).unwrap_or(0);
-    Ok(v1::UpdateAuditFeedResponse { pruned_before })
+    /// Changes the given settings of an audit feed and keeps the others. Can also rewind its
+    /// delivery to an earlier time.
+    pub(super) async fn update_audit_feed(
+        &self,
+        caller: UnverifiedCaller,
+        request: v1::UpdateAuditFeedRequest,
+    ) -> Result<v1::UpdateAuditFeedResponse, HandlerError> {
+        let core = &self.core;
+        let mut wiped = ZeroizingFeedRequest(request.feed.unwrap_or_default());
+        let requested = &mut wiped.0;
+        require_valid_feed_name(&requested.name)?;
+        if requested.replace || requested.from_start {
+            return Err(errors::invalid_argument("feed", "can't have replace or from_start").into());
+        }
+        if request.rewind_to_ms > core.clock.now().0 {
+            return Err(errors::invalid_argument("rewind_to_ms", "must be in the past").into());
+        }
+        let retention = read_audit_retention(core, &caller, Operation::UpdateAuditFeed).await?;
+        let feeds = read_feeds(core, &caller, Operation::UpdateAuditFeed).await?;
+        let current = feeds.into_iter().find(|feed| feed.row.target.name == requested.name);
+        let current = current.ok_or_else(|| errors::refused(&model::Refusal::FeedNotFound))?;
+        let names_destination = !requested.destination.is_empty();
+        fill_unset_settings(requested, &current)?;
+
+        let key = model::KeyReference::parse_optional("key_id", &requested.key_id);
+        let target = parse_feed_target(std::mem::take(requested))?;
+        let rewind_to = (request.rewind_to_ms > 0)
+            .then(|| first_event_since(core, &retention, UnixMillis(request.rewind_to_ms)))
+            .transpose()?;
+        let start = FeedStart::Updated { based_on: current.row.set_at, rewind_to };
+        let key = key?;
+        let oldest = first_event_since(core, &retention, UnixMillis(0))?;
+        validate_and_commit_feed(core, &caller, &target, key.as_ref(), start, names_destination)
+            .await?;
+        let pruned_before = rewind_to.filter(|first| *first <= oldest).unwrap_or(0);
+        Ok(v1::UpdateAuditFeedResponse { pruned_before })
+    }
+
+    /// Handles `DeleteAuditFeed`: stops the delivery of audit events to another system.
+    pub(super) async fn delete_audit_feed(
+        &self,
+        caller: UnverifiedCaller,
+        request: v1::DeleteAuditFeedRequest,
+    ) -> Result<v1::DeleteAuditFeedResponse, HandlerError> {
+        require_valid_feed_name(&request.name)?;
+        commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
+            model::delete_audit_feed(ctx, by, &request.name)
+        })
+        .await?;
+        Ok(v1::DeleteAuditFeedResponse {})
+    }
+
+    /// Returns each audit feed's settings and delivery progress, sorted by name and without
+    /// secrets.
+    pub(super) async fn list_audit_feeds(
+        &self,
+        caller: UnverifiedCaller,
+        _: v1::ListAuditFeedsRequest,
+    ) -> Result<v1::ListAuditFeedsResponse, HandlerError> {
+        let feeds = read_feeds(&self.core, &caller, Operation::ListAuditFeeds).await?;
+        let size = *self.core.replica.audit_size.borrow();
+        let shown =
+            feeds.iter().map(|AuditFeedState { row, is_paused, is_held, .. }| v1::AuditFeed {
+                name: row.target.name.clone(),
+                destination: row.target.destination.clone(),
+                format: row.target.format.clone(),
+                endpoint: row.target.access.endpoint.clone(),
+                every_seconds: row.target.every_ms / 1000,
+                next_sequence: row.progress.next_sequence,
+                waiting: size.saturating_sub(row.progress.next_sequence),
+                lost: row.progress.lost_events,
+                problem: if *is_held {
+                    model::Refusal::HeldByMigration.to_string()
+                } else {
+                    row.progress.problem.clone()
+                },
+                rests: *is_paused,
+                has_header: ReceiverUrl::is_server_destination(&row.target.destination)
+                    && !row.target.access.secret_access_key.is_empty(),
+                has_ca: !row.target.access.ca.is_empty(),
+                client_certificate_expires_ms: certificate_expiry(&row.target)
+                    .unwrap_or_default()
+                    .0,
+                key_id: row.key.map(|key| key.to_string()).unwrap_or_default(),
+            });
+        let mut feeds: Vec<_> = shown.collect();
+        feeds.sort_by(|one, other| one.name.cmp(&other.name));
+        Ok(v1::ListAuditFeedsResponse { feeds })
+    }
 }
 
 /// Fills the empty settings of an update request with the feed's current ones. Refuses a new
@@ -297,18 +357,6 @@ async fn validate_and_commit_feed(
     .await
 }
 
-pub(super) async fn delete_audit_feed(
-    core: &NodeCore,
-    caller: &UnverifiedCaller,
-    name: &str,
-) -> Result<(), Status> {
-    require_valid_feed_name(name)?;
-    commit(core, caller, RequestEffect::Change, |ctx, by, _| {
-        model::delete_audit_feed(ctx, by, name)
-    })
-    .await
-}
-
 /// Reads all feeds, if the caller is allowed to perform `operation`.
 pub(super) async fn read_feeds(
     core: &NodeCore,
@@ -322,37 +370,4 @@ pub(super) async fn read_feeds(
         }
     })
     .await
-}
-
-/// Returns each audit feed's settings and delivery progress, sorted by name and without secrets.
-pub(super) async fn list_audit_feeds(
-    core: &NodeCore,
-    caller: &UnverifiedCaller,
-) -> Result<v1::ListAuditFeedsResponse, Status> {
-    let feeds = read_feeds(core, caller, Operation::ListAuditFeeds).await?;
-    let size = *core.replica.audit_size.borrow();
-    let shown = feeds.iter().map(|AuditFeedState { row, is_paused, is_held, .. }| v1::AuditFeed {
-        name: row.target.name.clone(),
-        destination: row.target.destination.clone(),
-        format: row.target.format.clone(),
-        endpoint: row.target.access.endpoint.clone(),
-        every_seconds: row.target.every_ms / 1000,
-        next_sequence: row.progress.next_sequence,
-        waiting: size.saturating_sub(row.progress.next_sequence),
-        lost: row.progress.lost_events,
-        problem: if *is_held {
-            model::Refusal::HeldByMigration.to_string()
-        } else {
-            row.progress.problem.clone()
-        },
-        rests: *is_paused,
-        has_header: ReceiverUrl::is_server_destination(&row.target.destination)
-            && !row.target.access.secret_access_key.is_empty(),
-        has_ca: !row.target.access.ca.is_empty(),
-        client_certificate_expires_ms: certificate_expiry(&row.target).unwrap_or_default().0,
-        key_id: row.key.map(|key| key.to_string()).unwrap_or_default(),
-    });
-    let mut feeds: Vec<_> = shown.collect();
-    feeds.sort_by(|one, other| one.name.cmp(&other.name));
-    Ok(v1::ListAuditFeedsResponse { feeds })
 }

@@ -17,6 +17,8 @@ use strongroom_wire::{
 };
 use tonic::Status;
 
+use crate::services::handler::HandlerError;
+
 /// The conditions that audit events must meet in a search.
 pub(super) struct AuditEventFilter {
     /// Matches only audit events that involve this key.
@@ -139,8 +141,7 @@ impl FilterMatch {
 
 impl AuditEventFilter {
     /// Validates the filter of a `ListEvents` or `TailEvents` request.
-    pub(super) fn new(filter: v1::EventFilter) -> Result<Self, Status> {
-        let refused = |refusal| errors::refused(&refusal);
+    pub(super) fn new(filter: v1::EventFilter) -> Result<Self, HandlerError> {
         let operations = filter.operations.iter().map(|name| {
             Operation::ALL
                 .iter()
@@ -161,7 +162,7 @@ impl AuditEventFilter {
         };
         let principal = match filter.principal.as_str() {
             "" => None,
-            name => Some(PrincipalReference::parse("filter.principal", name).map_err(refused)?),
+            name => Some(PrincipalReference::parse("filter.principal", name)?),
         };
         let request_id = Some(filter.request_id.as_str()).filter(|id| !id.is_empty());
         let request_id = request_id.map(str::parse::<RequestId>).transpose().map_err(|_| {
@@ -189,7 +190,7 @@ impl AuditEventFilter {
             encryption_context: filter.encryption_context.into_iter().collect(),
             without_archive: filter.without_archive,
             request_id,
-            key: KeyReference::parse_optional("filter.key_id", &filter.key_id).map_err(refused)?,
+            key: KeyReference::parse_optional("filter.key_id", &filter.key_id)?,
             principal,
             operations: operations.collect::<Result<_, _>>()?,
             refused: match filter.outcome.as_str() {
@@ -200,7 +201,8 @@ impl AuditEventFilter {
                     return Err(errors::invalid_argument(
                         "filter.outcome",
                         "must be success or refused",
-                    ));
+                    )
+                    .into());
                 }
             },
             from: UnixMillis(filter.from_ms),

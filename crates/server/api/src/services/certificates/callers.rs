@@ -17,72 +17,87 @@ use strongroom_node::{
 use strongroom_wire::v1;
 use tonic::Status;
 
-/// Returns the client certificates in the cluster's list and those that only this node has seen,
-/// each with whether it is revoked.
-pub(super) async fn list_caller_certificates(
-    core: &NodeCore,
-    caller: &UnverifiedCaller,
-) -> Result<v1::ListCertificatesResponse, Status> {
-    // Copy the unlisted certificates first: any that leave this map meanwhile are in the state
-    // after the ReadIndex.
-    let unlisted = core.replica.certificates.unlisted();
-    let known = read(core, caller, Operation::ListCertificates, None, |ctx, by| {
-        if let Err(refusal) =
-            model::check_operation_allowed(ctx, by, Operation::ListCertificates, None)?
-        {
-            return Ok(Err(refusal));
-        }
-        let mut known = unlisted.clone();
-        let ids = listed_ids(core).map_err(|error| ReadError {
-            table: RowTable::Certificates,
-            source: Box::new(error),
-        })?;
-        for id in ids.into_iter().filter(|id| !unlisted.contains_key(id)) {
-            known.extend(model::find_certificate(ctx, id)?.map(|certificate| (id, certificate)));
-        }
-        Ok(Ok(known))
-    })
-    .await?;
-    let revoked = core.replica.certificates.revoked();
-    let mut certificates: Vec<_> = known
-        .into_iter()
-        .map(|(id, certificate)| caller_certificate_message(id, certificate, revoked.contains(id)))
-        .collect();
-    certificates.sort_by(|one, other| one.holder.cmp(&other.holder));
-    Ok(v1::ListCertificatesResponse { certificates })
-}
+use super::CertificatesService;
+use crate::services::handler::HandlerError;
 
-/// Revokes a client certificate that the request gives by its id or in PEM.
-pub(super) async fn revoke_caller_certificate(
-    core: &NodeCore,
-    caller: &UnverifiedCaller,
-    request: &v1::RevokeCertificateRequest,
-) -> Result<v1::RevokeCertificateResponse, Status> {
-    let change = if request.certificate.is_empty() {
-        revocation_change_from_id(core, &request.certificate_id, true)?
-    } else if request.certificate_id.is_empty() {
-        revocation_from_pem(core, &request.certificate)
-            .map_err(|problem| errors::invalid_argument("certificate", &problem))?
-    } else {
-        return Err(errors::invalid_argument("certificate", "can't be given with certificate_id"));
-    };
-    Ok(v1::RevokeCertificateResponse {
-        certificate: Some(commit_revocation_change(core, caller, &change).await?),
-        unchanged: caller.changed_nothing(),
-    })
-}
+impl CertificatesService {
+    /// Returns the client certificates in the cluster's list and those that only this node has
+    /// seen, each with whether it is revoked.
+    pub(super) async fn list_certificates(
+        &self,
+        caller: UnverifiedCaller,
+        _: v1::ListCertificatesRequest,
+    ) -> Result<v1::ListCertificatesResponse, HandlerError> {
+        let core = &self.core;
+        // Copy the unlisted certificates first: any that leave this map meanwhile are in the state
+        // after the ReadIndex.
+        let unlisted = core.replica.certificates.unlisted();
+        let known = read(core, &caller, Operation::ListCertificates, None, |ctx, by| {
+            if let Err(refusal) =
+                model::check_operation_allowed(ctx, by, Operation::ListCertificates, None)?
+            {
+                return Ok(Err(refusal));
+            }
+            let mut known = unlisted.clone();
+            let ids = listed_ids(core).map_err(|error| ReadError {
+                table: RowTable::Certificates,
+                source: Box::new(error),
+            })?;
+            for id in ids.into_iter().filter(|id| !unlisted.contains_key(id)) {
+                known
+                    .extend(model::find_certificate(ctx, id)?.map(|certificate| (id, certificate)));
+            }
+            Ok(Ok(known))
+        })
+        .await?;
+        let revoked = core.replica.certificates.revoked();
+        let mut certificates: Vec<_> = known
+            .into_iter()
+            .map(|(id, certificate)| {
+                caller_certificate_message(id, certificate, revoked.contains(id))
+            })
+            .collect();
+        certificates.sort_by(|one, other| one.holder.cmp(&other.holder));
+        Ok(v1::ListCertificatesResponse { certificates })
+    }
 
-/// Undoes the revocation of the client certificate with the request's id.
-pub(super) async fn reinstate_caller_certificate(
-    core: &NodeCore,
-    caller: &UnverifiedCaller,
-    request: &v1::ReinstateCertificateRequest,
-) -> Result<v1::ReinstateCertificateResponse, Status> {
-    let change = revocation_change_from_id(core, &request.certificate_id, false)?;
-    Ok(v1::ReinstateCertificateResponse {
-        certificate: Some(commit_revocation_change(core, caller, &change).await?),
-        unchanged: caller.changed_nothing(),
-    })
+    /// Revokes a client certificate that the request gives by its id or in PEM.
+    pub(super) async fn revoke_certificate(
+        &self,
+        caller: UnverifiedCaller,
+        request: v1::RevokeCertificateRequest,
+    ) -> Result<v1::RevokeCertificateResponse, HandlerError> {
+        let core = &self.core;
+        let change = if request.certificate.is_empty() {
+            revocation_change_from_id(core, &request.certificate_id, true)?
+        } else if request.certificate_id.is_empty() {
+            revocation_from_pem(core, &request.certificate)
+                .map_err(|problem| errors::invalid_argument("certificate", &problem))?
+        } else {
+            return Err(errors::invalid_argument(
+                "certificate",
+                "can't be given with certificate_id",
+            )
+            .into());
+        };
+        Ok(v1::RevokeCertificateResponse {
+            certificate: Some(commit_revocation_change(core, &caller, &change).await?),
+            unchanged: caller.changed_nothing(),
+        })
+    }
+
+    /// Undoes the revocation of the client certificate with the request's id.
+    pub(super) async fn reinstate_certificate(
+        &self,
+        caller: UnverifiedCaller,
+        request: v1::ReinstateCertificateRequest,
+    ) -> Result<v1::ReinstateCertificateResponse, HandlerError> {
+        let change = revocation_change_from_id(&self.core, &request.certificate_id, false)?;
+        Ok(v1::ReinstateCertificateResponse {
+            certificate: Some(commit_revocation_change(&self.core, &caller, &change).await?),
+            unchanged: caller.changed_nothing(),
+        })
+    }
 }
 
 /// Builds the change that revokes or reinstates the client certificate with this id.

@@ -1,26 +1,24 @@
 //! The calls that encrypt, decrypt and re-encrypt.
 
-use std::sync::Arc;
-
 use strongroom_base::limits;
 use strongroom_crypto::SecretBytes;
 use strongroom_model::{
     self as model, CiphertextSide, DecryptBatchRequest, DecryptRequest, DecryptionResult,
     EncryptBatchRequest, EncryptRequest, EncryptionResult, ReEncryptRequest,
 };
-use strongroom_node::{commit::caller::UnverifiedCaller, core::NodeCore};
+use strongroom_node::commit::caller::UnverifiedCaller;
 use strongroom_wire::v1;
 use tonic::Status;
-use zeroize::Zeroize;
 
-use super::{enum_to_wire, expose_in_response, item_error, refusal_to_status, run_key_operation};
-use crate::services::convert::{
-    enum_from_wire, parse_batch_items, parse_context, parse_key, parse_optional_key,
+use super::{CryptoService, enum_to_wire, expose_in_response, item_error, run_key_operation};
+use crate::services::{
+    convert::{enum_from_wire, parse_batch_items, parse_context, parse_key, parse_optional_key},
+    handler::HandlerError,
 };
 
 /// Validates a gRPC `Encrypt` request, moves its plaintext into protected memory, and wipes the
 /// original.
-fn parse_encrypt_request(mut request: v1::EncryptRequest) -> Result<EncryptRequest, Status> {
+fn parse_encrypt_request(mut request: v1::EncryptRequest) -> Result<EncryptRequest, HandlerError> {
     let len = request.plaintext.len().min(limits::PLAINTEXT_BYTES_MAX + 1);
     let plaintext =
         SecretBytes::init_with(len, |bytes| bytes.copy_from_slice(&request.plaintext[..len]));
@@ -31,9 +29,7 @@ fn parse_encrypt_request(mut request: v1::EncryptRequest) -> Result<EncryptReque
         parse_context("encryption_context", request.encryption_context)?,
     );
     let algorithm = enum_from_wire(request.encryption_algorithm);
-    let validated = validated
-        .and_then(|validated| validated.with_algorithm(algorithm))
-        .map_err(refusal_to_status)?;
+    let validated = validated.and_then(|validated| validated.with_algorithm(algorithm))?;
     Ok(validated.dry_run(request.dry_run))
 }
 
@@ -61,7 +57,7 @@ fn ignores_ciphertext(modifiers: &[String], dry_run: bool) -> Result<bool, Statu
 }
 
 /// Validates a gRPC `Decrypt` request, and converts it to the model's type.
-fn parse_decrypt_request(request: v1::DecryptRequest) -> Result<DecryptRequest, Status> {
+fn parse_decrypt_request(request: v1::DecryptRequest) -> Result<DecryptRequest, HandlerError> {
     let context = parse_context("encryption_context", request.encryption_context)?;
     let validated = if ignores_ciphertext(&request.dry_run_modifiers, request.dry_run)? {
         Ok(DecryptRequest::without_ciphertext(context, parse_key("key_id", &request.key_id)?))
@@ -74,8 +70,7 @@ fn parse_decrypt_request(request: v1::DecryptRequest) -> Result<DecryptRequest, 
     };
     let algorithm = enum_from_wire(request.encryption_algorithm);
     let validated = validated
-        .and_then(|validated| validated.with_algorithm(algorithm, CiphertextSide::Only))
-        .map_err(refusal_to_status)?;
+        .and_then(|validated| validated.with_algorithm(algorithm, CiphertextSide::Only))?;
     Ok(validated.dry_run(request.dry_run))
 }
 
@@ -90,124 +85,128 @@ fn to_decrypt_response(decrypted: &DecryptionResult) -> v1::DecryptResponse {
     }
 }
 
-/// Handles `Encrypt`: encrypts a caller's plaintext under a KMS key.
-pub(super) async fn encrypt(
-    core: &Arc<NodeCore>,
-    caller: UnverifiedCaller,
-    request: v1::EncryptRequest,
-) -> Result<v1::EncryptResponse, Status> {
-    let validated = parse_encrypt_request(request)?;
-    let done = run_key_operation(core, caller, validated.is_slow(), move |ctx, by, entropy| {
-        model::encrypt(ctx, by, &validated, entropy)
-    })
-    .await?;
-    Ok(to_encrypt_response(done))
-}
+impl CryptoService {
+    /// Handles `Encrypt`: encrypts a caller's plaintext under a KMS key.
+    pub(super) async fn encrypt(
+        &self,
+        caller: UnverifiedCaller,
+        request: v1::EncryptRequest,
+    ) -> Result<v1::EncryptResponse, HandlerError> {
+        let validated = parse_encrypt_request(request)?;
+        let done =
+            run_key_operation(&self.core, caller, validated.is_slow(), move |ctx, by, entropy| {
+                model::encrypt(ctx, by, &validated, entropy)
+            })
+            .await?;
+        Ok(to_encrypt_response(done))
+    }
 
-/// Handles `EncryptBatch`: encrypts several plaintexts with one audit record. Each item has its own
-/// result.
-pub(super) async fn encrypt_batch(
-    core: &Arc<NodeCore>,
-    caller: UnverifiedCaller,
-    request: v1::EncryptBatchRequest,
-) -> Result<v1::EncryptBatchResponse, Status> {
-    use v1::encrypt_batch_result::Result as ItemResult;
-    let items = parse_batch_items(request.items, parse_encrypt_request)?;
-    let slow = items.iter().any(EncryptRequest::is_slow);
-    let validated = EncryptBatchRequest::new(items).map_err(refusal_to_status)?;
-    let done = run_key_operation(core, caller, slow, move |ctx, by, entropy| {
-        model::encrypt_batch(ctx, by, &validated, entropy)
-    })
-    .await?;
-    let results = done.items.into_iter().map(|item| v1::EncryptBatchResult {
-        result: Some(match item {
-            Ok(encrypted) => ItemResult::Success(to_encrypt_response(encrypted)),
-            Err(refusal) => ItemResult::Error(item_error(&refusal)),
-        }),
-    });
-    Ok(v1::EncryptBatchResponse { results: results.collect() })
-}
+    /// Handles `EncryptBatch`: encrypts several plaintexts with one audit record. Each item has its
+    /// own result.
+    pub(super) async fn encrypt_batch(
+        &self,
+        caller: UnverifiedCaller,
+        request: v1::EncryptBatchRequest,
+    ) -> Result<v1::EncryptBatchResponse, HandlerError> {
+        use v1::encrypt_batch_result::Result as ItemResult;
+        let items = parse_batch_items(request.items, parse_encrypt_request)?;
+        let slow = items.iter().any(EncryptRequest::is_slow);
+        let validated = EncryptBatchRequest::new(items)?;
+        let done = run_key_operation(&self.core, caller, slow, move |ctx, by, entropy| {
+            model::encrypt_batch(ctx, by, &validated, entropy)
+        })
+        .await?;
+        let results = done.items.into_iter().map(|item| v1::EncryptBatchResult {
+            result: Some(match item {
+                Ok(encrypted) => ItemResult::Success(to_encrypt_response(encrypted)),
+                Err(refusal) => ItemResult::Error(item_error(&refusal)),
+            }),
+        });
+        Ok(v1::EncryptBatchResponse { results: results.collect() })
+    }
 
-/// Handles `Decrypt`: decrypts a caller's ciphertext with a KMS key.
-pub(super) async fn decrypt(
-    core: &Arc<NodeCore>,
-    caller: UnverifiedCaller,
-    request: v1::DecryptRequest,
-) -> Result<v1::DecryptResponse, Status> {
-    let validated = parse_decrypt_request(request)?;
-    let done = run_key_operation(core, caller, validated.is_slow(), move |ctx, by, _| {
-        model::decrypt(ctx, by, &validated)
-    })
-    .await?;
-    Ok(to_decrypt_response(&done))
-}
+    /// Handles `Decrypt`: decrypts a caller's ciphertext with a KMS key.
+    pub(super) async fn decrypt(
+        &self,
+        caller: UnverifiedCaller,
+        request: v1::DecryptRequest,
+    ) -> Result<v1::DecryptResponse, HandlerError> {
+        let validated = parse_decrypt_request(request)?;
+        let done = run_key_operation(&self.core, caller, validated.is_slow(), move |ctx, by, _| {
+            model::decrypt(ctx, by, &validated)
+        })
+        .await?;
+        Ok(to_decrypt_response(&done))
+    }
 
-/// Handles `DecryptBatch`: decrypts several ciphertexts with one audit record. Each item has its
-/// own result.
-pub(super) async fn decrypt_batch(
-    core: &Arc<NodeCore>,
-    caller: UnverifiedCaller,
-    request: v1::DecryptBatchRequest,
-) -> Result<v1::DecryptBatchResponse, Status> {
-    use v1::decrypt_batch_result::Result as ItemResult;
-    let items = parse_batch_items(request.items, parse_decrypt_request)?;
-    let slow = items.iter().any(DecryptRequest::is_slow);
-    let validated = DecryptBatchRequest::new(items).map_err(refusal_to_status)?;
-    let done = run_key_operation(core, caller, slow, move |ctx, by, _| {
-        model::decrypt_batch(ctx, by, &validated)
-    })
-    .await?;
-    let results = done.items.iter().map(|item| v1::DecryptBatchResult {
-        result: Some(match item {
-            Ok(decrypted) => ItemResult::Success(to_decrypt_response(decrypted)),
-            Err(refusal) => ItemResult::Error(item_error(refusal)),
-        }),
-    });
-    Ok(v1::DecryptBatchResponse { results: results.collect() })
-}
+    /// Handles `DecryptBatch`: decrypts several ciphertexts with one audit record. Each item has
+    /// its own result.
+    pub(super) async fn decrypt_batch(
+        &self,
+        caller: UnverifiedCaller,
+        request: v1::DecryptBatchRequest,
+    ) -> Result<v1::DecryptBatchResponse, HandlerError> {
+        use v1::decrypt_batch_result::Result as ItemResult;
+        let items = parse_batch_items(request.items, parse_decrypt_request)?;
+        let slow = items.iter().any(DecryptRequest::is_slow);
+        let validated = DecryptBatchRequest::new(items)?;
+        let done = run_key_operation(&self.core, caller, slow, move |ctx, by, _| {
+            model::decrypt_batch(ctx, by, &validated)
+        })
+        .await?;
+        let results = done.items.iter().map(|item| v1::DecryptBatchResult {
+            result: Some(match item {
+                Ok(decrypted) => ItemResult::Success(to_decrypt_response(decrypted)),
+                Err(refusal) => ItemResult::Error(item_error(refusal)),
+            }),
+        });
+        Ok(v1::DecryptBatchResponse { results: results.collect() })
+    }
 
-/// Handles `ReEncrypt`: moves a ciphertext to another KMS key or encryption context. The plaintext
-/// never leaves the node.
-pub(super) async fn re_encrypt(
-    core: &Arc<NodeCore>,
-    caller: UnverifiedCaller,
-    request: v1::ReEncryptRequest,
-) -> Result<v1::ReEncryptResponse, Status> {
-    let from_context =
-        parse_context("source_encryption_context", request.source_encryption_context)?;
-    let source = if ignores_ciphertext(&request.dry_run_modifiers, request.dry_run)? {
-        Ok(DecryptRequest::without_ciphertext(
-            from_context,
-            parse_key("source_key_id", &request.source_key_id)?,
-        ))
-    } else {
-        let key = parse_optional_key("source_key_id", &request.source_key_id)?;
-        DecryptRequest::new(request.ciphertext_blob, from_context, key)
-    };
-    let (from, to) = (
-        enum_from_wire(request.source_encryption_algorithm),
-        enum_from_wire(request.destination_encryption_algorithm),
-    );
-    let source = source.and_then(|source| source.with_algorithm(from, CiphertextSide::Source));
-    let destination = parse_key("destination_key_id", &request.destination_key_id)?;
-    let to_context =
-        parse_context("destination_encryption_context", request.destination_encryption_context)?;
-    let validated =
-        ReEncryptRequest::new(source.map_err(refusal_to_status)?, destination, to_context)
-            .with_algorithm(to)
-            .map_err(refusal_to_status)?
+    /// Handles `ReEncrypt`: moves a ciphertext to another KMS key or encryption context. The
+    /// plaintext never leaves the node.
+    pub(super) async fn re_encrypt(
+        &self,
+        caller: UnverifiedCaller,
+        request: v1::ReEncryptRequest,
+    ) -> Result<v1::ReEncryptResponse, HandlerError> {
+        let from_context =
+            parse_context("source_encryption_context", request.source_encryption_context)?;
+        let source = if ignores_ciphertext(&request.dry_run_modifiers, request.dry_run)? {
+            Ok(DecryptRequest::without_ciphertext(
+                from_context,
+                parse_key("source_key_id", &request.source_key_id)?,
+            ))
+        } else {
+            let key = parse_optional_key("source_key_id", &request.source_key_id)?;
+            DecryptRequest::new(request.ciphertext_blob, from_context, key)
+        };
+        let (from, to) = (
+            enum_from_wire(request.source_encryption_algorithm),
+            enum_from_wire(request.destination_encryption_algorithm),
+        );
+        let source = source.and_then(|source| source.with_algorithm(from, CiphertextSide::Source));
+        let destination = parse_key("destination_key_id", &request.destination_key_id)?;
+        let to_context = parse_context(
+            "destination_encryption_context",
+            request.destination_encryption_context,
+        )?;
+        let validated = ReEncryptRequest::new(source?, destination, to_context)
+            .with_algorithm(to)?
             .dry_run(request.dry_run);
-    let done = run_key_operation(core, caller, validated.is_slow(), move |ctx, by, entropy| {
-        model::re_encrypt(ctx, by, &validated, entropy)
-    })
-    .await?;
-    Ok(v1::ReEncryptResponse {
-        ciphertext_blob: done.blob,
-        source_key_id: done.source.arn,
-        key_id: done.destination.arn,
-        source_encryption_algorithm: enum_to_wire(done.source_algorithm.number()),
-        destination_encryption_algorithm: enum_to_wire(done.destination_algorithm.number()),
-        source_key_material_id: done.source.material.to_string(),
-        destination_key_material_id: done.destination.material.to_string(),
-    })
+        let done =
+            run_key_operation(&self.core, caller, validated.is_slow(), move |ctx, by, entropy| {
+                model::re_encrypt(ctx, by, &validated, entropy)
+            })
+            .await?;
+        Ok(v1::ReEncryptResponse {
+            ciphertext_blob: done.blob,
+            source_key_id: done.source.arn,
+            key_id: done.destination.arn,
+            source_encryption_algorithm: enum_to_wire(done.source_algorithm.number()),
+            destination_encryption_algorithm: enum_to_wire(done.destination_algorithm.number()),
+            source_key_material_id: done.source.material.to_string(),
+            destination_key_material_id: done.destination.material.to_string(),
+        })
+    }
 }

@@ -12,17 +12,13 @@ use strongroom_model::{
     AccessQuery, AccessReview, AccessSource, CredentialStatus, DecisionContext, EffectivePath,
     ReadError, ReviewedPrincipal,
 };
-use strongroom_node::{
-    commit::{attempt::search, caller::UnverifiedCaller},
-    core::NodeCore,
-};
+use strongroom_node::commit::{attempt::search, caller::UnverifiedCaller};
 use strongroom_policy::Key as ConditionKey;
 use strongroom_wire::v1;
-use tonic::Status;
 
+use super::IamService;
 use crate::services::{
-    markers::MarkerCodec,
-    policies::{messages::entity_message, refusal_to_status},
+    handler::HandlerError, markers::MarkerCodec, policies::messages::entity_message,
     scan::if_allowed,
 };
 
@@ -34,29 +30,32 @@ const PATHS_OF_PRINCIPAL_MAX: usize = 500;
 /// principal continues.
 const PRINCIPAL_ROW_BYTES: usize = 16;
 
-/// Handles `ListEffectiveAccess`.
-pub(super) async fn list(
-    core: &Arc<NodeCore>,
-    caller: &UnverifiedCaller,
-    mut request: v1::ListEffectiveAccessRequest,
-) -> Result<v1::ListEffectiveAccessResponse, Status> {
-    const OPERATION: Operation = Operation::ListEffectiveAccess;
-    let mut query = AccessQuery::new(&request.key_ids, &request.principals, &request.covered_by)
-        .map_err(refusal_to_status)?;
-    (query.all_keys, query.all_principals) = (request.all_keys, request.all_principals);
-    let marker = std::mem::take(&mut request.marker);
-    let listing = MarkerCodec::new(OPERATION, &request);
-    let after = listing.decode_position(core, &marker)?.unwrap_or_default();
-    let node = Arc::clone(core);
-    let (page, position) = search(core, caller, OPERATION, move |ctx, by| {
-        let list_rows = |table| node.replica.all_row_ids(table);
-        if_allowed(AccessReview::new(ctx, by, &query, &list_rows), |review| {
-            fill_page(ctx, review, &after)
+impl IamService {
+    /// Handles `ListEffectiveAccess`: lists who can use or change keys, or can get that access.
+    pub(super) async fn list_effective_access(
+        &self,
+        caller: UnverifiedCaller,
+        mut request: v1::ListEffectiveAccessRequest,
+    ) -> Result<v1::ListEffectiveAccessResponse, HandlerError> {
+        const OPERATION: Operation = Operation::ListEffectiveAccess;
+        let core = &self.core;
+        let mut query =
+            AccessQuery::new(&request.key_ids, &request.principals, &request.covered_by)?;
+        (query.all_keys, query.all_principals) = (request.all_keys, request.all_principals);
+        let marker = std::mem::take(&mut request.marker);
+        let listing = MarkerCodec::new(OPERATION, &request);
+        let after = listing.decode_position(core, &marker)?.unwrap_or_default();
+        let node = Arc::clone(core);
+        let (page, position) = search(core, &caller, OPERATION, move |ctx, by| {
+            let list_rows = |table| node.replica.all_row_ids(table);
+            if_allowed(AccessReview::new(ctx, by, &query, &list_rows), |review| {
+                fill_page(ctx, review, &after)
+            })
         })
-    })
-    .await?;
-    let next_marker = listing.next_marker(core, position.as_deref())?;
-    Ok(v1::ListEffectiveAccessResponse { next_marker, ..page })
+        .await?;
+        let next_marker = listing.next_marker(core, position.as_deref())?;
+        Ok(v1::ListEffectiveAccessResponse { next_marker, ..page })
+    }
 }
 
 /// Examines principals from the position `after` until the page is full. Returns the page, and the

@@ -21,8 +21,10 @@ use strongroom_node::{
 use strongroom_wire::v1;
 use tonic::Status;
 
+use super::KeysService;
 use crate::services::{
     convert::{enum_from_wire, enum_to_wire, page_of_ids, parse_page_limit},
+    handler::HandlerError,
     markers::MarkerCodec,
 };
 
@@ -48,72 +50,75 @@ struct KeyPageRequest {
     includes_details: bool,
 }
 
-/// Handles `ListKeys`: returns a page of the KMS keys that the caller may see and that match the
-/// request's filter.
-pub(super) async fn list_keys(
-    core: &Arc<NodeCore>,
-    caller: &UnverifiedCaller,
-    request: v1::ListKeysRequest,
-) -> Result<v1::ListKeysResponse, Status> {
-    let limit = parse_page_limit(request.limit, limits::KEYS_PAGE_DEFAULT, limits::KEYS_PAGE_MAX)?;
-    let requested_filter = request.filter.unwrap_or_default();
-    let searched_text = !requested_filter.text.is_empty();
-    let listing = MarkerCodec::new(Operation::ListKeys, &requested_filter);
-    let after = listing.decode_position(core, &request.marker)?;
-    let after = after.and_then(|id| KeyId::from_slice(&id).ok());
-    let page_request = KeyPageRequest {
-        filter: parse_key_filter(requested_filter)?,
-        after,
-        limit,
-        includes_details: request.details,
-    };
-    // Listing only ids is cheap enough for an ordinary read, unless the caller may see only its
-    // team's keys.
-    let mut found = None;
-    if page_request.filter.is_empty() && !page_request.includes_details {
-        found = read(core, caller, Operation::ListKeys, None, |ctx, by| {
-            match model::permitted_key_filter(ctx, by, &page_request.filter)? {
-                Ok(filter) if filter.is_empty() => {
-                    Ok(page_of_all_keys(core, ctx, by, &page_request)?.map(Some))
-                }
-                narrower => Ok(narrower.map(|_| None)),
-            }
-        })
-        .await?;
-    }
-    let found = match found {
-        Some(found) => found,
-        None => {
-            let searched = Arc::clone(core);
-            search(core, caller, Operation::ListKeys, move |ctx, by| {
+impl KeysService {
+    /// Handles `ListKeys`: returns a page of the KMS keys that the caller may see and that match
+    /// the request's filter.
+    pub(super) async fn list_keys(
+        &self,
+        caller: UnverifiedCaller,
+        request: v1::ListKeysRequest,
+    ) -> Result<v1::ListKeysResponse, HandlerError> {
+        let core = &self.core;
+        let limit =
+            parse_page_limit(request.limit, limits::KEYS_PAGE_DEFAULT, limits::KEYS_PAGE_MAX)?;
+        let requested_filter = request.filter.unwrap_or_default();
+        let searched_text = !requested_filter.text.is_empty();
+        let listing = MarkerCodec::new(Operation::ListKeys, &requested_filter);
+        let after = listing.decode_position(core, &request.marker)?;
+        let after = after.and_then(|id| KeyId::from_slice(&id).ok());
+        let page_request = KeyPageRequest {
+            filter: parse_key_filter(requested_filter)?,
+            after,
+            limit,
+            includes_details: request.details,
+        };
+        // Listing only ids is cheap enough for an ordinary read, unless the caller may see only its
+        // team's keys.
+        let mut found = None;
+        if page_request.filter.is_empty() && !page_request.includes_details {
+            found = read(core, &caller, Operation::ListKeys, None, |ctx, by| {
                 match model::permitted_key_filter(ctx, by, &page_request.filter)? {
                     Ok(filter) if filter.is_empty() => {
-                        page_of_all_keys(&searched, ctx, by, &page_request)
+                        Ok(page_of_all_keys(core, ctx, by, &page_request)?.map(Some))
                     }
-                    Ok(filter) => page_of_matching_keys(
-                        &searched,
-                        ctx,
-                        by,
-                        &KeyPageRequest { filter, ..page_request.clone() },
-                    ),
-                    Err(refusal) => Ok(Err(refusal)),
+                    narrower => Ok(narrower.map(|_| None)),
                 }
             })
-            .await?
+            .await?;
         }
-    };
-    let next = found.resume_after.as_ref().map(|id| id.as_bytes().as_slice());
-    Ok(v1::ListKeysResponse {
-        next_marker: listing.next_marker(core, next)?,
-        truncated: next.is_some(),
-        keys: found.keys,
-        searched_text,
-    })
+        let found = match found {
+            Some(found) => found,
+            None => {
+                let searched = Arc::clone(core);
+                search(core, &caller, Operation::ListKeys, move |ctx, by| {
+                    match model::permitted_key_filter(ctx, by, &page_request.filter)? {
+                        Ok(filter) if filter.is_empty() => {
+                            page_of_all_keys(&searched, ctx, by, &page_request)
+                        }
+                        Ok(filter) => page_of_matching_keys(
+                            &searched,
+                            ctx,
+                            by,
+                            &KeyPageRequest { filter, ..page_request.clone() },
+                        ),
+                        Err(refusal) => Ok(Err(refusal)),
+                    }
+                })
+                .await?
+            }
+        };
+        let next = found.resume_after.as_ref().map(|id| id.as_bytes().as_slice());
+        Ok(v1::ListKeysResponse {
+            next_marker: listing.next_marker(core, next)?,
+            truncated: next.is_some(),
+            keys: found.keys,
+            searched_text,
+        })
+    }
 }
 
 /// Validates the filter of a `ListKeys` request.
-fn parse_key_filter(requested_filter: v1::KeyFilter) -> Result<KeyFilter, Status> {
-    let refused = |refusal| errors::refused(&refusal);
+fn parse_key_filter(requested_filter: v1::KeyFilter) -> Result<KeyFilter, HandlerError> {
     // Limit the number of values, because each is compared with every key.
     for (field, given, all) in [
         ("filter.key_states", requested_filter.key_states.len(), model::KeyState::ALL.len()),
@@ -121,7 +126,7 @@ fn parse_key_filter(requested_filter: v1::KeyFilter) -> Result<KeyFilter, Status
         ("filter.key_usages", requested_filter.key_usages.len(), KeyUsage::ALL.len()),
     ] {
         if given > all {
-            return Err(errors::invalid_argument(field, "has more values than exist"));
+            return Err(errors::invalid_argument(field, "has more values than exist").into());
         }
     }
     let states = requested_filter.key_states.iter().map(|state| {
@@ -142,13 +147,12 @@ fn parse_key_filter(requested_filter: v1::KeyFilter) -> Result<KeyFilter, Status
         usages.collect::<Result<_, _>>()?,
     );
     if !requested_filter.alias_name.is_empty() {
-        filter =
-            filter.with_alias("filter.alias_name", requested_filter.alias_name).map_err(refused)?;
+        filter = filter.with_alias("filter.alias_name", requested_filter.alias_name)?;
     }
     for tag in requested_filter.tags {
-        filter = filter.with_tag("filter.tags", tag.tag_key, tag.tag_values).map_err(refused)?;
+        filter = filter.with_tag("filter.tags", tag.tag_key, tag.tag_values)?;
     }
-    filter.with_text("filter.text", &requested_filter.text).map_err(refused)
+    Ok(filter.with_text("filter.text", &requested_filter.text)?)
 }
 
 /// Returns the error for a field of the `ListKeys` filter that has an unknown key state, spec or

@@ -3,47 +3,76 @@
 use strongroom_audit::Operation;
 use strongroom_base::ChangeId;
 use strongroom_model::{self as model, ApprovalsView, PendingChange};
-use strongroom_node::{
-    commit::{
-        attempt::{RequestEffect, commit, read},
-        caller::UnverifiedCaller,
-        errors,
-    },
-    core::NodeCore,
+use strongroom_node::commit::{
+    attempt::{RequestEffect, commit, read},
+    caller::UnverifiedCaller,
+    errors,
 };
 use strongroom_wire::v1;
 use tonic::Status;
 
-use super::refusal_to_status;
+use super::PoliciesService;
+use crate::services::handler::HandlerError;
 
-/// Handles `SetApprovalRule`: sets whether dangerous changes need a second administrator's
-/// approval.
-pub(super) async fn set_approval_rule(
-    core: &NodeCore,
-    caller: &UnverifiedCaller,
-    request: v1::SetApprovalRuleRequest,
-) -> Result<v1::SetApprovalRuleResponse, Status> {
-    let rule = model::parse_approval_rule(request.required, request.valid_hours)
-        .map_err(refusal_to_status)?;
-    commit(core, caller, RequestEffect::Change, |ctx, by, _| {
-        model::set_approval_rule(ctx, by, rule)
-    })
-    .await?;
-    Ok(v1::SetApprovalRuleResponse { unchanged: caller.changed_nothing() })
-}
+impl PoliciesService {
+    /// Handles `SetApprovalRule`: sets whether dangerous changes need a second administrator's
+    /// approval.
+    pub(super) async fn set_approval_rule(
+        &self,
+        caller: UnverifiedCaller,
+        request: v1::SetApprovalRuleRequest,
+    ) -> Result<v1::SetApprovalRuleResponse, HandlerError> {
+        let rule = model::parse_approval_rule(request.required, request.valid_hours)?;
+        commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
+            model::set_approval_rule(ctx, by, rule)
+        })
+        .await?;
+        Ok(v1::SetApprovalRuleResponse { unchanged: caller.changed_nothing() })
+    }
 
-/// Handles `ListPendingChanges`: returns the approval rule and the pending changes.
-pub(super) async fn list_pending_changes(
-    core: &NodeCore,
-    caller: &UnverifiedCaller,
-) -> Result<v1::ListPendingChangesResponse, Status> {
-    let ApprovalsView { rule, changes } =
-        read(core, caller, Operation::ListPendingChanges, None, model::pending_changes).await?;
-    Ok(v1::ListPendingChangesResponse {
-        required: rule.is_some(),
-        valid_hours: rule.map_or(0, |rule| rule.valid_hours),
-        changes: changes.into_iter().map(pending_change_message).collect(),
-    })
+    /// Handles `ListPendingChanges`: returns the approval rule and the pending changes.
+    pub(super) async fn list_pending_changes(
+        &self,
+        caller: UnverifiedCaller,
+        _: v1::ListPendingChangesRequest,
+    ) -> Result<v1::ListPendingChangesResponse, HandlerError> {
+        let ApprovalsView { rule, changes } =
+            read(&self.core, &caller, Operation::ListPendingChanges, None, model::pending_changes)
+                .await?;
+        Ok(v1::ListPendingChangesResponse {
+            required: rule.is_some(),
+            valid_hours: rule.map_or(0, |rule| rule.valid_hours),
+            changes: changes.into_iter().map(pending_change_message).collect(),
+        })
+    }
+
+    /// Handles `ApproveChange`: approves the pending change with this id.
+    pub(super) async fn approve_change(
+        &self,
+        caller: UnverifiedCaller,
+        request: v1::ApproveChangeRequest,
+    ) -> Result<v1::ApproveChangeResponse, HandlerError> {
+        let id = parse_change_id(&request.change_id)?;
+        commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
+            model::approve_change(ctx, by, id)
+        })
+        .await?;
+        Ok(v1::ApproveChangeResponse { unchanged: caller.changed_nothing() })
+    }
+
+    /// Handles `RejectChange`: rejects the pending change with this id.
+    pub(super) async fn reject_change(
+        &self,
+        caller: UnverifiedCaller,
+        request: v1::RejectChangeRequest,
+    ) -> Result<v1::RejectChangeResponse, HandlerError> {
+        let id = parse_change_id(&request.change_id)?;
+        commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
+            model::reject_change(ctx, by, id)
+        })
+        .await?;
+        Ok(v1::RejectChangeResponse {})
+    }
 }
 
 /// Converts a change that needs another administrator's approval to the gRPC message.
@@ -58,28 +87,6 @@ fn pending_change_message((id, change): (ChangeId, PendingChange)) -> v1::Pendin
         expires_ms: change.expires.0,
         approved_by: change.approver.map(|approver| approver.arn).unwrap_or_default(),
     }
-}
-
-/// Handles `ApproveChange`: approves the pending change with this id.
-pub(super) async fn approve_pending_change(
-    core: &NodeCore,
-    caller: &UnverifiedCaller,
-    id: &str,
-) -> Result<(), Status> {
-    let id = parse_change_id(id)?;
-    commit(core, caller, RequestEffect::Change, |ctx, by, _| model::approve_change(ctx, by, id))
-        .await
-}
-
-/// Handles `RejectChange`: rejects the pending change with this id.
-pub(super) async fn reject_pending_change(
-    core: &NodeCore,
-    caller: &UnverifiedCaller,
-    id: &str,
-) -> Result<(), Status> {
-    let id = parse_change_id(id)?;
-    commit(core, caller, RequestEffect::Change, |ctx, by, _| model::reject_change(ctx, by, id))
-        .await
 }
 
 /// Parses the id of a pending change that is to be approved or rejected.

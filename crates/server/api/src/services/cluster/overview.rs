@@ -14,9 +14,9 @@ use strongroom_node::{
 };
 use strongroom_state::{TablesError, TablesReader};
 use strongroom_wire::v1;
-use tonic::Status;
 
-use crate::services::convert::enum_to_wire;
+use super::ClusterService;
+use crate::services::{convert::enum_to_wire, handler::HandlerError};
 
 /// How far ahead the overview looks for upcoming deletions.
 const DELETION_HORIZON_MS: u64 = 30 * 86_400_000;
@@ -27,38 +27,43 @@ const TASKS_READ_MAX: usize = 5_000;
 /// Number of schedule rows that are read at a time.
 const TASKS_PER_PAGE: usize = 500;
 
-/// Handles `GetOverview`: returns key counts, the last hour's activity and upcoming deletions.
-pub(super) async fn overview(
-    core: &Arc<NodeCore>,
-    caller: &UnverifiedCaller,
-) -> Result<v1::GetOverviewResponse, Status> {
-    let node = Arc::clone(core);
-    search(core, caller, Operation::GetOverview, move |ctx, by| {
-        if let Err(refusal) = model::check_operation_allowed(ctx, by, Operation::GetOverview, None)?
-        {
-            return Ok(Err(refusal));
-        }
-        let Some(secrets) = node.lifecycle.secrets() else {
-            return Ok(Err(model::Refusal::Unauthenticated));
-        };
-        let now = ctx.cluster_time;
-        let unreadable =
-            |error: TablesError| ReadError { table: RowTable::Schedule, source: Box::new(error) };
-        let counts = node.replica.key_index.counts();
-        let numbers = counts.iter().flat_map(|counts| key_index::STATES.iter().zip(counts));
-        let keys = numbers.filter(|(_, count)| **count > 0).map(|(state, count)| v1::KeyCount {
-            key_state: enum_to_wire(state.number()),
-            count: *count,
+impl ClusterService {
+    /// Handles `GetOverview`: returns key counts, the last hour's activity and upcoming deletions.
+    pub(super) async fn get_overview(
+        &self,
+        caller: UnverifiedCaller,
+        _: v1::GetOverviewRequest,
+    ) -> Result<v1::GetOverviewResponse, HandlerError> {
+        let node = Arc::clone(&self.core);
+        let overview = search(&self.core, &caller, Operation::GetOverview, move |ctx, by| {
+            if let Err(refusal) =
+                model::check_operation_allowed(ctx, by, Operation::GetOverview, None)?
+            {
+                return Ok(Err(refusal));
+            }
+            let Some(secrets) = node.lifecycle.secrets() else {
+                return Ok(Err(model::Refusal::Unauthenticated));
+            };
+            let now = ctx.cluster_time;
+            let unreadable = |error: TablesError| ReadError {
+                table: RowTable::Schedule,
+                source: Box::new(error),
+            };
+            let counts = node.replica.key_index.counts();
+            let numbers = counts.iter().flat_map(|counts| key_index::STATES.iter().zip(counts));
+            let keys = numbers.filter(|(_, count)| **count > 0).map(|(state, count)| {
+                v1::KeyCount { key_state: enum_to_wire(state.number()), count: *count }
+            });
+            Ok(Ok(v1::GetOverviewResponse {
+                cluster_time_ms: now.0,
+                keys_counted: counts.is_some(),
+                keys: keys.collect(),
+                minutes: activity_by_minute(&node, now).map_err(unreadable)?,
+                deletions: upcoming_deletions(&node, &secrets, now).map_err(unreadable)?,
+            }))
         });
-        Ok(Ok(v1::GetOverviewResponse {
-            cluster_time_ms: now.0,
-            keys_counted: counts.is_some(),
-            keys: keys.collect(),
-            minutes: activity_by_minute(&node, now).map_err(unreadable)?,
-            deletions: upcoming_deletions(&node, &secrets, now).map_err(unreadable)?,
-        }))
-    })
-    .await
+        Ok(overview.await?)
+    }
 }
 
 /// Returns the audit record count and key operation latencies for each minute of the last hour.
