@@ -9,67 +9,69 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Messages that carry plaintext, shares, tokens or an encryption context. The
-/// crate writes their `Debug` itself, so that none of it is printed.
+use heck::ToSnakeCase as _;
+
+/// Messages that carry plaintext, shares, tokens or an encryption context. Their `Debug` prints
+/// only the name of the type.
 const REDACTED: &[&str] = &[
-    "strongroom.v1.AccessObjectRequest",
-    "strongroom.v1.AccessObjectResponse",
-    "strongroom.v1.AssumeRoleResponse",
-    "strongroom.v1.AssumeRoleWithWebIdentityRequest",
-    "strongroom.v1.ListAssumableRolesRequest",
-    "strongroom.v1.BeginEmergencyAccessRequest",
-    "strongroom.v1.BeginRekeyRequest",
-    "strongroom.v1.BeginRekeyResponse",
-    "strongroom.v1.ConfirmInitRequest",
-    "strongroom.v1.CreateAccessKeyResponse",
-    "strongroom.v1.CreateAuditFeedRequest",
-    "strongroom.v1.CreateGrantResponse",
-    "strongroom.v1.CreateTokenResponse",
-    "strongroom.v1.DataKey",
-    "strongroom.v1.DecapsulateResponse",
-    "strongroom.v1.DecryptRequest",
-    "strongroom.v1.DecryptResponse",
-    "strongroom.v1.DeriveSharedSecretResponse",
-    "strongroom.v1.EncapsulateResponse",
-    "strongroom.v1.EncryptRequest",
-    "strongroom.v1.Event",
-    "strongroom.v1.EventItem",
-    "strongroom.v1.GenerateDataKeyPairRequest",
-    "strongroom.v1.GenerateDataKeyPairResponse",
-    "strongroom.v1.GenerateDataKeyPairWithoutPlaintextRequest",
-    "strongroom.v1.GenerateDataKeyRequest",
-    "strongroom.v1.GenerateDataKeyResponse",
-    "strongroom.v1.GenerateDataKeyWithoutPlaintextRequest",
-    "strongroom.v1.GenerateDataKeysRequest",
-    "strongroom.v1.GenerateMacRequest",
-    "strongroom.v1.GenerateMacResponse",
-    "strongroom.v1.GenerateRandomResponse",
-    "strongroom.v1.GetParametersForImportResponse",
-    "strongroom.v1.GrantConstraints",
-    "strongroom.v1.ImportKeyMaterialRequest",
-    "strongroom.v1.InitRequest",
-    "strongroom.v1.InitResponse",
-    "strongroom.v1.InviteNodeResponse",
-    "strongroom.v1.IssueNodeCertificateRequest",
-    "strongroom.v1.LockOutRequest",
-    "strongroom.v1.ObjectDataKey",
-    "strongroom.v1.ObjectKeyUse",
-    "strongroom.v1.ObjectSignature",
-    "strongroom.v1.ObjectStore",
-    "strongroom.v1.ReEncryptRequest",
-    "strongroom.v1.RenewTokenRequest",
-    "strongroom.v1.RetireGrantRequest",
-    "strongroom.v1.SetCertificateAuthorityRequest",
-    "strongroom.v1.SignRequest",
-    "strongroom.v1.SignSshMessageRequest",
-    "strongroom.v1.SimulatePrincipalPolicyRequest",
-    "strongroom.v1.SubmitEmergencyShareRequest",
-    "strongroom.v1.SubmitHandoverShareRequest",
-    "strongroom.v1.SubmitRekeyShareRequest",
-    "strongroom.v1.SubmitShareRequest",
-    "strongroom.v1.VerifyMacRequest",
-    "strongroom.v1.VerifyRequest",
-    "strongroom.v1.VerifyShareRequest",
+    "AccessObjectRequest",
+    "AccessObjectResponse",
+    "AssumeRoleResponse",
+    "AssumeRoleWithWebIdentityRequest",
+    "ListAssumableRolesRequest",
+    "BeginEmergencyAccessRequest",
+    "BeginRekeyRequest",
+    "BeginRekeyResponse",
+    "ConfirmInitRequest",
+    "CreateAccessKeyResponse",
+    "CreateAuditFeedRequest",
+    "CreateGrantResponse",
+    "CreateTokenResponse",
+    "DataKey",
+    "DecapsulateResponse",
+    "DecryptRequest",
+    "DecryptResponse",
+    "DeriveSharedSecretResponse",
+    "EncapsulateResponse",
+    "EncryptRequest",
+    "Event",
+    "EventItem",
+    "GenerateDataKeyPairRequest",
+    "GenerateDataKeyPairResponse",
+    "GenerateDataKeyPairWithoutPlaintextRequest",
+    "GenerateDataKeyRequest",
+    "GenerateDataKeyResponse",
+    "GenerateDataKeyWithoutPlaintextRequest",
+    "GenerateDataKeysRequest",
+    "GenerateMacRequest",
+    "GenerateMacResponse",
+    "GenerateRandomResponse",
+    "GetParametersForImportResponse",
+    "GrantConstraints",
+    "ImportKeyMaterialRequest",
+    "InitRequest",
+    "InitResponse",
+    "InviteNodeResponse",
+    "IssueNodeCertificateRequest",
+    "LockOutRequest",
+    "ObjectDataKey",
+    "ObjectKeyUse",
+    "ObjectSignature",
+    "ObjectStore",
+    "ReEncryptRequest",
+    "RenewTokenRequest",
+    "RetireGrantRequest",
+    "SetCertificateAuthorityRequest",
+    "SignRequest",
+    "SignSshMessageRequest",
+    "SimulatePrincipalPolicyRequest",
+    "SubmitEmergencyShareRequest",
+    "SubmitHandoverShareRequest",
+    "SubmitRekeyShareRequest",
+    "SubmitShareRequest",
+    "VerifyMacRequest",
+    "VerifyRequest",
+    "VerifyShareRequest",
 ];
 
 /// Compiled again when another checkout is built in the same build directory (`.cargo/config.toml`).
@@ -88,6 +90,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     fs::write(out.join("descriptors.bin"), compiler.encode_file_descriptor_set())?;
     fs::write(out.join("rpcs.rs"), list_rpcs(&compiler)?)?;
     fs::write(out.join("audited.rs"), list_audited(&compiler)?)?;
+    fs::write(out.join("redacted.rs"), format!("redacted!({});", REDACTED.join(", ")))?;
     compiler.open_files(protos(&root.join("strongroom/peer/v1"))?)?;
     tonic_prost_build::configure()
         // Borrowed from the received buffer instead of copied.
@@ -97,7 +100,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .codec_path("crate::codec::SmallBufferCodec")
         // prost leaves these out for a message with a map, but programs may rely on them.
         .type_attribute(".strongroom.v1.EventItem", "#[derive(Eq, Hash)]")
-        .skip_debug(REDACTED)
+        .skip_debug(REDACTED.iter().map(|message| format!("strongroom.v1.{message}")))
         .compile_fds(compiler.file_descriptor_set())?;
     Ok(())
 }
@@ -128,7 +131,7 @@ fn list_rpcs(compiler: &protox::Compiler) -> Result<String, fmt::Error> {
             let request = method.input().name().to_owned();
             let response = method.output().name().to_owned();
             let path = format!("/{}/{}", service.full_name(), method.name());
-            writeln!(rules, "{}({request}) -> {response};", snake_case(method.name()))?;
+            writeln!(rules, "{}({request}) -> {response};", method.name().to_snake_case())?;
             writeln!(impls, "impl Rpc for v1::{request} {{")?;
             writeln!(impls, "type Response = v1::{response};")?;
             writeln!(impls, "const PATH: &'static str = {path:?}; }}")?;
@@ -206,15 +209,4 @@ fn list_audited(compiler: &protox::Compiler) -> Result<String, fmt::Error> {
         }
     }
     Ok(code)
-}
-
-fn snake_case(name: &str) -> String {
-    let mut snake = String::new();
-    for letter in name.chars() {
-        if letter.is_ascii_uppercase() && !snake.is_empty() {
-            snake.push('_');
-        }
-        snake.push(letter.to_ascii_lowercase());
-    }
-    snake
 }

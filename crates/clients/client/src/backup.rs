@@ -1,5 +1,4 @@
-//! Streams backups from a node and restores them to an empty node. Also sets up the audit log's
-//! archive and feeds.
+//! Streams backups from a node, and confirms that they are stored.
 
 use std::fmt;
 
@@ -12,9 +11,8 @@ use crate::{
     error::Error,
     node::Node,
     proto::{
-        ConfirmBackupRequest, CreateAuditFeedRequest, CreateAuditFeedResponse, CreateBackupRequest,
-        CreateBackupResponse, RestoreBackupRequest, RestoreBackupResponse, SetAuditArchiveRequest,
-        SetAuditArchiveResponse, backup_client::BackupClient,
+        ConfirmBackupRequest, CreateBackupRequest, CreateBackupResponse,
+        backup_client::BackupClient,
     },
 };
 
@@ -84,22 +82,6 @@ impl Node {
         self.rpc(request).await.map(drop)
     }
 
-    /// Sets or removes the audit log's archive location.
-    pub async fn set_audit_archive(
-        &self,
-        request: SetAuditArchiveRequest,
-    ) -> Result<SetAuditArchiveResponse, Error> {
-        self.rpc(request).await
-    }
-
-    /// Creates or replaces a feed of audit events.
-    pub async fn create_audit_feed(
-        &self,
-        request: CreateAuditFeedRequest,
-    ) -> Result<CreateAuditFeedResponse, Error> {
-        self.rpc(request).await
-    }
-
     /// Sends `CreateBackup` to this node, and returns the stream once its first message has
     /// arrived.
     async fn stream_backup(&self, request: CreateBackupRequest) -> Result<BackupStream, Error> {
@@ -121,14 +103,5 @@ impl Node {
             Err(_) => Err(Error::deadline_exceeded(self.timeout())
                 .with_attempt(self.connection().address(), request_id)),
         }
-    }
-
-    /// Sends the next bytes of a backup to this node, which must not belong to a cluster. The last
-    /// bytes form a new cluster. The call can be retried. Needs an operator certificate.
-    pub async fn restore_backup(
-        &self,
-        request: RestoreBackupRequest,
-    ) -> Result<RestoreBackupResponse, Error> {
-        self.rpc(request).await
     }
 }

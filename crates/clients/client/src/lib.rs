@@ -37,7 +37,6 @@
 #[doc = include_str!("../../../../docs/client.md")]
 struct Manual;
 
-mod access;
 mod address;
 mod attempt;
 mod backup;
@@ -50,8 +49,8 @@ pub mod envelope;
 mod error;
 pub mod esdk;
 mod fill;
-mod iam;
 mod import;
+mod methods;
 mod node;
 mod patience;
 mod repeats;

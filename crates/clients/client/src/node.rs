@@ -11,29 +11,10 @@ use crate::{
     balance::Connection,
     error::Error,
     proto::{
-        BeginEmergencyAccessRequest, BeginEmergencyAccessResponse, BeginHandoverRequest,
-        BeginHandoverResponse, BeginKeyRestoreRequest, BeginKeyRestoreResponse, BeginRekeyRequest,
-        BeginRekeyResponse, CancelCeremonyRequest, CancelCeremonyResponse,
-        CloseMaintenanceWindowRequest, CloseMaintenanceWindowResponse, ConfirmInitRequest,
-        ConfirmInitResponse, DiagnoseRequest, DiagnoseResponse, EraseDeletedRequest,
-        EraseDeletedResponse, GetBackupScheduleRequest, GetBackupScheduleResponse,
-        GetCertificateAuthorityRequest, GetCertificateAuthorityResponse, GetDebugFilesRequest,
-        GetDebugFilesResponse, GetTermsRequest, GetTermsResponse, InitRequest, InitResponse,
-        InviteNodeRequest, InviteNodeResponse, IssueNodeCertificateRequest,
-        IssueNodeCertificateResponse, MarkClusterSealedRequest, MarkClusterSealedResponse,
-        NodeStatusRequest, NodeStatusResponse, PrepareKeyRestoreRequest, PrepareKeyRestoreResponse,
-        PrepareKeyTransferRequest, PrepareKeyTransferResponse, RemoveBackupScheduleRequest,
-        RemoveBackupScheduleResponse, RemoveCertificateAuthorityRequest,
-        RemoveCertificateAuthorityResponse, RemoveUnsealerRequest, RemoveUnsealerResponse,
-        ResetUnsealRequest, SealNodeRequest, SealStatusRequest, SealStatusResponse,
-        SetBackupScheduleRequest, SetBackupScheduleResponse, SetCertificateAuthorityRequest,
-        SetCertificateAuthorityResponse, SetLogLevelRequest, SetLogLevelResponse,
-        SubmitEmergencyShareRequest, SubmitEmergencyShareResponse, SubmitHandoverShareRequest,
-        SubmitHandoverShareResponse, SubmitRekeyShareRequest, SubmitRekeyShareResponse,
-        SubmitShareRequest, SynchronizeMultiRegionKeyRequest, SynchronizeMultiRegionKeyResponse,
-        TakeSnapshotRequest, TakeSnapshotResponse, TestUnsealersRequest, TestUnsealersResponse,
-        TransferLeaderRequest, TransferLeaderResponse, UpdateAuditFeedRequest,
-        UpdateAuditFeedResponse, VerifyShareRequest, VerifyShareResponse,
+        BeginEmergencyAccessRequest, BeginEmergencyAccessResponse, NodeStatusRequest,
+        NodeStatusResponse, ResetUnsealRequest, SealNodeRequest, SealStatusRequest,
+        SealStatusResponse, SubmitEmergencyShareRequest, SubmitEmergencyShareResponse,
+        SubmitRekeyShareRequest, SubmitRekeyShareResponse, SubmitShareRequest,
     },
     token::Token,
 };
@@ -49,97 +30,6 @@ pub struct Node {
     credentials: BearerCredentials,
     /// The time limit of a call to this node.
     timeout: Duration,
-}
-
-macro_rules! node_calls {
-    ($($(#[$doc:meta])* $name:ident($request:ident) -> $answer:ident;)+) => {
-        impl Node {
-            $(
-                $(#[$doc])*
-                ///
-                /// # Errors
-                ///
-                /// [`Error`]: refused, unreachable, or outcome unknown.
-                pub async fn $name(&self, request: $request) -> Result<$answer, Error> {
-                    self.rpc(request).await
-                }
-            )+
-        }
-    };
-}
-
-node_calls! {
-    /// Forms the cluster and creates its root key. Needs an operator certificate.
-    init(InitRequest) -> InitResponse;
-    /// Confirms that the shares from `init` are stored, which allows unsealers to unseal nodes.
-    confirm_init(ConfirmInitRequest) -> ConfirmInitResponse;
-    /// Checks a share, and records that its holder has it. Any unsealed node will do.
-    verify_share(VerifyShareRequest) -> VerifyShareResponse;
-    /// Begins a handover: the ceremony that adds an unsealer or opens a maintenance window.
-    begin_handover(BeginHandoverRequest) -> BeginHandoverResponse;
-    /// Generates the key pair to which a key from a backup is encrypted, so that it can be
-    /// restored.
-    prepare_key_restore(PrepareKeyRestoreRequest) -> PrepareKeyRestoreResponse;
-    /// Begins to restore a key from a backup. Share holders approve with
-    /// [`Node::submit_handover_share`].
-    begin_key_restore(BeginKeyRestoreRequest) -> BeginKeyRestoreResponse;
-    /// Returns the parameters of the handover or rekey on this node, which a holder approves by
-    /// submitting a share.
-    get_terms(GetTermsRequest) -> GetTermsResponse;
-    /// Submits one share for a handover that was begun on this node.
-    submit_handover_share(SubmitHandoverShareRequest) -> SubmitHandoverShareResponse;
-    /// Makes this node test its unsealers.
-    test_unsealers(TestUnsealersRequest) -> TestUnsealersResponse;
-    /// Removes an unsealer. Any unsealed node will do.
-    remove_unsealer(RemoveUnsealerRequest) -> RemoveUnsealerResponse;
-    /// Closes the maintenance window. Any unsealed node will do.
-    close_maintenance_window(CloseMaintenanceWindowRequest) -> CloseMaintenanceWindowResponse;
-    /// Marks the cluster as sealed: no node unseals automatically until one has been unsealed with
-    /// shares. Any unsealed node will do.
-    mark_cluster_sealed(MarkClusterSealedRequest) -> MarkClusterSealedResponse;
-    /// Cancels a ceremony that is waiting for shares on this node.
-    cancel_ceremony(CancelCeremonyRequest) -> CancelCeremonyResponse;
-    /// Runs this node's diagnostic checks of its machine and its cluster, and returns the findings.
-    diagnose(DiagnoseRequest) -> DiagnoseResponse;
-    /// Returns this node's files for a bug report.
-    get_debug_files(GetDebugFilesRequest) -> GetDebugFilesResponse;
-    /// Changes this node's log level temporarily.
-    set_log_level(SetLogLevelRequest) -> SetLogLevelResponse;
-    /// Hands Raft leadership to another voter.
-    transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse;
-    /// Takes a snapshot on this node.
-    take_snapshot(TakeSnapshotRequest) -> TakeSnapshotResponse;
-    /// Erases deleted key material from this node's files.
-    erase_deleted(EraseDeletedRequest) -> EraseDeletedResponse;
-    /// Sets the schedule of the cluster's automatic backups. Any unsealed node will do.
-    set_backup_schedule(SetBackupScheduleRequest) -> SetBackupScheduleResponse;
-    /// Returns the backup schedule and the results of its backups. Any unsealed node will do.
-    get_backup_schedule(GetBackupScheduleRequest) -> GetBackupScheduleResponse;
-    /// Removes the backup schedule. Any unsealed node will do.
-    remove_backup_schedule(RemoveBackupScheduleRequest)
-        -> RemoveBackupScheduleResponse;
-    /// Sets the cluster's own certificate authority (CA). Any unsealed node will do.
-    set_certificate_authority(SetCertificateAuthorityRequest)
-        -> SetCertificateAuthorityResponse;
-    /// Returns the certificate of the cluster's own CA. Any unsealed node will do.
-    get_certificate_authority(GetCertificateAuthorityRequest)
-        -> GetCertificateAuthorityResponse;
-    /// Removes the cluster's own CA. Any unsealed node will do.
-    remove_certificate_authority(RemoveCertificateAuthorityRequest)
-        -> RemoveCertificateAuthorityResponse;
-    /// Changes, resumes or rewinds an audit feed. Any unsealed node will do.
-    update_audit_feed(UpdateAuditFeedRequest) -> UpdateAuditFeedResponse;
-    /// Creates an invitation for a new node. Any unsealed node will do.
-    invite_node(InviteNodeRequest) -> InviteNodeResponse;
-    /// Creates a key pair for receiving a multi-Region key from another region. Only clusters call
-    /// this.
-    prepare_key_transfer(PrepareKeyTransferRequest) -> PrepareKeyTransferResponse;
-    /// Sends this region the state of a multi-Region key. Only clusters call this.
-    synchronize_multi_region_key(SynchronizeMultiRegionKeyRequest)
-        -> SynchronizeMultiRegionKeyResponse;
-    /// Issues the first certificate of an invited node. Any unsealed node will do.
-    issue_node_certificate(IssueNodeCertificateRequest)
-        -> IssueNodeCertificateResponse;
 }
 
 impl Node {
@@ -232,19 +122,6 @@ impl Node {
             share: share.to_owned(),
         };
         self.rpc(message).await
-    }
-
-    /// Begins a rekey on this node, or returns the progress of the rekey with the same token. Once
-    /// enough share holders have approved, the response can contain the new shares.
-    ///
-    /// # Errors
-    ///
-    /// Returns an [`Error`] if the node refuses or does not respond.
-    pub async fn begin_rekey(
-        &self,
-        request: BeginRekeyRequest,
-    ) -> Result<BeginRekeyResponse, Error> {
-        self.rpc(request).await
     }
 
     /// Submits one share, current or new, for a rekey that was begun on this node. This approves
