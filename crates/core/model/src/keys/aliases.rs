@@ -189,7 +189,7 @@ pub(super) fn require_alias_available(
     reader: &mut DecisionReader<'_>,
     caller: &AuthenticatedCaller,
     name: &AliasName,
-    tags: &super::Tags,
+    tags: &crate::access::tags::Tags,
 ) -> ReadOutcome<()> {
     or_return!(permit(reader, caller, Operation::CreateAlias.into(), AccessTarget::Alias(name))?);
     if reader.find::<Alias>(name.row(reader.ctx))?.is_some() {
