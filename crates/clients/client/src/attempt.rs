@@ -1,9 +1,14 @@
 //! Sends one attempt of a call to one node.
 
-use std::{future::Future, time::Duration};
+use std::{
+    future::Future,
+    sync::LazyLock,
+    time::{Duration, UNIX_EPOCH},
+};
 
 use rand::random;
 use strongroom_base::RequestId;
+use strongroom_wire::caller_clock::{CallerClock, machine_id};
 use tonic::{Request, Response, Status, metadata::AsciiMetadataValue};
 
 use crate::{balance::Connection, error::Error, token::Token};
@@ -60,6 +65,10 @@ where
     let time = time.min(CALL_TIMEOUT_MAX);
     let request_id = RequestId::from_random(random());
     let mut request = credentials.request(message, request_id);
+    // Shares and restores are among the calls to one node, and can confirm the members' clocks.
+    if let Some(clock) = own_clock() {
+        clock.add_to(request.metadata_mut());
+    }
     request.set_timeout(time);
     match tokio::time::timeout(time, rpc(connection.clone(), request)).await {
         Ok(Ok(response)) => Ok(response.into_inner()),
@@ -67,6 +76,13 @@ where
         Err(_) => Err(Error::deadline_exceeded(time)),
     }
     .map_err(|error| error.with_attempt(connection.address(), request_id))
+}
+
+/// Returns this machine's clock, unless the machine can't be identified.
+fn own_clock() -> Option<CallerClock> {
+    static MACHINE: LazyLock<Option<String>> = LazyLock::new(machine_id);
+    let time_ms = UNIX_EPOCH.elapsed().ok()?.as_millis().try_into().ok()?;
+    Some(CallerClock { time_ms, machine: MACHINE.clone()? })
 }
 
 /// Creates the generated gRPC client `$client` on a connection, with this crate's limit on response

@@ -399,7 +399,7 @@ pub(crate) fn authenticate_token(
     let Some(token) = reads.find::<TokenRecord>(ctx.rows, row)? else {
         return Ok(Err(AuthenticationFailure::Unknown));
     };
-    if token.is_expired(ctx.cluster_time) {
+    if token.is_expired(ctx.latest_time()) {
         return Ok(Err(AuthenticationFailure::Expired));
     }
     let principal = RowId::principal(token.principal);

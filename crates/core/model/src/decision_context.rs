@@ -3,10 +3,14 @@
 use strongroom_base::{LogIndex, Revision, UnixMillis};
 use strongroom_store_proto::store::PlainName;
 
-use crate::rows::{
-    cluster::ClusterInfo,
-    name_index::NameIndex,
-    read::{ReadSet, RowSource},
+use crate::{
+    clocks::Clocks,
+    errors::Refusal,
+    rows::{
+        cluster::ClusterInfo,
+        name_index::NameIndex,
+        read::{ReadSet, RowSource},
+    },
 };
 
 /// Everything that a decision needs besides its request: access to the rows, the cluster's identity
@@ -28,19 +32,34 @@ pub struct DecisionContext<'a> {
     pub applied: LogIndex,
     /// The cluster time at the applied index, or a later one learned from a `ReadIndex`.
     pub cluster_time: UnixMillis,
-    /// How far cluster time is ahead of the members' clocks, in milliseconds. Cluster time runs at
-    /// half speed until the difference is gone.
-    pub ahead_ms: u64,
-    /// This node's clock, which supplies the creation time of new items.
-    pub node_time: UnixMillis,
+    /// The members' clocks.
+    pub clocks: Clocks,
 }
 
 impl DecisionContext<'_> {
-    /// Returns the current time for timestamps: the later of cluster time and the node's clock,
+    /// Returns the current time for timestamps: the later of cluster time and the believed time,
     /// because cluster time stands still while nothing is committed.
     pub(crate) fn now(&self) -> UnixMillis {
-        self.cluster_time.max(self.node_time)
+        self.cluster_time.max(self.clocks.present)
     }
+
+    /// Returns the latest time that it may be, even if the clocks are not believed. Compare expiries
+    /// and date conditions with it, but never store it.
+    pub(crate) fn latest_time(&self) -> UnixMillis {
+        self.now().max(self.clocks.median.unwrap_or_default())
+    }
+
+    /// Returns the time from which a period counts that starts now, such as a session or the wait
+    /// for a deletion. `cluster_time` must be current.
+    ///
+    /// While a leap is pending, no period starts: by one of the two times it would be over at once.
+    pub(crate) fn period_start(&self) -> Result<UnixMillis, Refusal> {
+        match self.clocks.is_leap_pending {
+            true => Err(Refusal::ClockLeap { median: self.latest_time() }),
+            false => Ok(self.cluster_time),
+        }
+    }
+
     /// Adds the plain records that every decision relies on to a read set.
     pub(crate) fn add_common_reads(&self, reads: &mut ReadSet) {
         reads.expect_plain(PlainName::Keyring, self.keyring_revision);

@@ -7,7 +7,7 @@ mod codes;
 pub(crate) mod limit;
 
 use strongroom_audit::Operation;
-use strongroom_base::{ChangeId, KeyId, KeyVersion, NodeId};
+use strongroom_base::{ChangeId, KeyId, KeyVersion, NodeId, UnixMillis};
 use strongroom_crypto::{KeySpec, KeyUsage};
 use strongroom_operations::DenialKind;
 use strongroom_policy::{Action, PolicyParseError};
@@ -15,7 +15,7 @@ use strongroom_policy::{Action, PolicyParseError};
 pub use strongroom_base::fields::FieldProblem;
 
 pub use self::limit::{FEEDS_MAX, QuotaKind};
-use crate::{Role, rows::KeyState};
+use crate::{Role, clocks::leap_advice, rows::KeyState};
 
 /// The category of a refusal. The gRPC layer maps it to the status code with the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -151,6 +151,15 @@ pub enum Refusal {
     /// The request would give credentials to a user who is locked out.
     #[error("the user is locked out, and gets no credentials until `strongroom user unlock`")]
     LockedOut,
+    /// The request would start a period while a leap of the members' clocks is pending.
+    #[error(
+        "the nodes' clocks have leapt ahead, so nothing that expires or waits can begin: {}",
+        leap_advice(*.median)
+    )]
+    ClockLeap {
+        /// What the clocks show.
+        median: UnixMillis,
+    },
     /// The request would activate an access key that a lock-out revoked.
     #[error("this access key ended when its user was locked out: delete it, and create a new one")]
     EndedByLockOut,

@@ -37,9 +37,9 @@ use crate::{
     },
 };
 
-/// Returns the node's time in Unix seconds, for the dates of KMIP objects.
+/// Returns the present in Unix seconds, for the dates of KMIP objects.
 fn now_seconds(ctx: &DecisionContext<'_>) -> i64 {
-    (ctx.node_time.0 / 1000).cast_signed()
+    (ctx.clocks.present.0 / 1000).cast_signed()
 }
 
 /// Returns the id of the index row that maps one user's name for a KMIP object to that object.

@@ -10,6 +10,7 @@
 
 mod access;
 mod algorithms;
+mod clocks;
 mod cluster;
 mod decision;
 mod decision_context;
@@ -54,7 +55,11 @@ pub use crate::rows::cluster::{
     ClusterConfigMismatch, ClusterInfo, EarlierHistory, KeyringRenewal, RecordError,
 };
 pub use crate::rows::partition::{Partition, PartitionError};
-pub use crate::{decision_context::DecisionContext, rows::name_index::NameIndex};
+pub use crate::{
+    clocks::{Clocks, TOLERATED_LEAD_MS, leap_advice, utc_date},
+    decision_context::DecisionContext,
+    rows::name_index::NameIndex,
+};
 pub use access::access_keys::{
     AccessKeyView, add_access_key, create_access_key, delete_access_key, get_access_key,
     list_access_keys, parse_access_key_id, record_access_key_uses, set_access_key_active,

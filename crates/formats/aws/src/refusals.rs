@@ -311,7 +311,9 @@ impl AwsKmsOperation {
                 with_cluster_message("ValidationException")
             }
             // Retrying does not help, because an administrator must decide.
-            Reason::BackupsRequired => with_cluster_message("UnsupportedOperationException"),
+            Reason::BackupsRequired | Reason::ClockLeap => {
+                with_cluster_message("UnsupportedOperationException")
+            }
             // Clients must not retry, because the change may have taken effect.
             Reason::OutcomeUnknown | Reason::AnswerLost => {
                 with_cluster_message("OutcomeUnknownException")

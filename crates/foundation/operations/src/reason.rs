@@ -270,6 +270,8 @@ reasons! {
     LockedOut = 393, "LOCKED_OUT";
     /// The ciphertext is under a key version that was retired.
     KeyVersionRetired = 394, "KEY_VERSION_RETIRED";
+    /// The members' clocks have leapt ahead, and nobody has accepted that yet.
+    ClockLeap = 395, "CLOCK_LEAP";
   }
   unrecorded {
     /// A node already belongs to a cluster, so it can't form or restore one.

@@ -6,6 +6,7 @@
 
 mod any_message;
 mod audited;
+pub mod caller_clock;
 mod codec;
 pub mod events;
 mod redacted;

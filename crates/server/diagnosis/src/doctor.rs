@@ -208,6 +208,11 @@ fn clock_offset_ms(core: &NodeCore, members: &[MemberView]) -> u64 {
     offset.max(core.cluster.time_lead.ms().saturating_sub(delay_ms))
 }
 
+/// Whether the others would accept the member's certificate on a new connection.
+fn can_reconnect(member: &MemberView) -> bool {
+    !member.warnings.iter().any(|warning| warning.kind == Kind::CertificateEarly.name())
+}
+
 /// Checks for `doctor` that this node is unsealed, that the members' clocks agree, that all members
 /// respond, and that one of them could fail.
 fn check_members(core: &NodeCore, members: &[MemberView]) -> Vec<Finding> {
@@ -258,7 +263,9 @@ fn check_members(core: &NodeCore, members: &[MemberView]) -> Vec<Finding> {
         finding("members", reached, silent.is_empty(), advice),
         check_failure_tolerance(
             voters.clone().count(),
-            voters.filter(|it| it.phase == Some(NodePhase::Unsealed)).count(),
+            voters
+                .filter(|voter| can_reconnect(voter) && voter.phase == Some(NodePhase::Unsealed))
+                .count(),
             starved,
         ),
     ]

@@ -15,6 +15,7 @@ use std::{
 use strongroom_node::{
     cluster::disk_space::{ClusterDiskSpace, is_quorum_threatened},
     core::NodeCore,
+    membership::certificates,
     secrets::lifecycle::NodePhase,
 };
 use strongroom_raft::RaftRole;
@@ -44,6 +45,8 @@ struct ReadinessFacts {
     phase: NodePhase,
     /// The node's certificate has expired, so callers refuse to connect.
     certificate_expired: bool,
+    /// The node's certificate is not valid yet, with the same effect.
+    certificate_is_early: bool,
     /// The node has no contact with a quorum, a leader, or an unsealed leader.
     is_cut_off: bool,
     /// The other members report that this node is no longer a member.
@@ -67,6 +70,7 @@ impl ReadinessFacts {
             is_draining: core.is_draining(),
             phase: core.lifecycle.phase(),
             certificate_expired: core.cluster.certificates.not_after() < core.clock.now(),
+            certificate_is_early: certificates::future_start(core).is_some(),
             is_cut_off: is_cut_off_from_quorum(core, silence_max),
             was_removed: core
                 .cluster
@@ -88,6 +92,9 @@ impl ReadinessFacts {
         }
         if self.certificate_expired {
             return Some("the certificate has expired");
+        }
+        if self.certificate_is_early {
+            return Some("the certificate is not valid yet");
         }
         if self.was_removed {
             return Some("removed from the cluster");
@@ -201,6 +208,7 @@ mod tests {
         is_draining: false,
         phase: NodePhase::Unsealed,
         certificate_expired: false,
+        certificate_is_early: false,
         is_cut_off: false,
         was_removed: false,
         is_stalled: false,
@@ -216,6 +224,7 @@ mod tests {
             ReadinessFacts { phase: NodePhase::Sealed, ..WELL },
             ReadinessFacts { phase: NodePhase::Verifying, ..WELL },
             ReadinessFacts { certificate_expired: true, ..WELL },
+            ReadinessFacts { certificate_is_early: true, ..WELL },
             ReadinessFacts { is_cut_off: true, ..WELL },
             ReadinessFacts { is_stalled: true, ..WELL },
             ReadinessFacts { disk_space: ClusterDiskSpace::OwnLow, ..WELL },

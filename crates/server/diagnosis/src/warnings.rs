@@ -7,7 +7,7 @@
 use std::time::Instant;
 
 use strongroom_base::limits;
-use strongroom_model::{BackupProgress, ExtraBackupReason};
+use strongroom_model::{BackupProgress, ExtraBackupReason, leap_advice, utc_date};
 use strongroom_net::expiry_warning;
 use strongroom_node::{
     cluster::setup::LocationAccess,
@@ -89,7 +89,7 @@ pub fn collect(core: &NodeCore) -> Vec<OperatorWarning> {
             format!("at the present rate of audit events, the disk is full in {when}: {advice}"),
         );
     }
-    for (kind, message) in machine_warnings(core) {
+    for (kind, message) in machine_warnings(core).into_iter().chain(clock_warnings(core)) {
         warn(kind, message);
     }
     for (kind, message) in backup_location_warnings(&core.replica.backups.progress()) {
@@ -109,6 +109,30 @@ pub fn collect(core: &NodeCore) -> Vec<OperatorWarning> {
     }
     warnings.sort_by_key(|warning| warning.kind);
     warnings
+}
+
+/// Returns warnings about clocks that have leapt, and about a certificate from the future.
+fn clock_warnings(core: &NodeCore) -> Vec<(Kind, String)> {
+    let (time, mut all) = (core.cluster.time.read(), Vec::new());
+    let effect = if time.is_leap_pending {
+        Some("have leapt ahead, so no session, expiring token or deletion can begin")
+    } else {
+        time.are_clocks_behind()
+            .then_some("have gone back, and cluster time does not slow down yet")
+    };
+    if let Some((effect, median)) = effect.zip(time.median) {
+        let message = format!("the nodes' clocks {effect}: {}", leap_advice(median));
+        all.push((Kind::ClockLeap, message));
+    }
+    if let Some(start) = strongroom_node::membership::certificates::future_start(core) {
+        let message = format!(
+            "its certificate is not valid before {}, so callers and members refuse it: correct the \
+             clock, or renew the certificate (docs/configuration.md)",
+            utc_date(start)
+        );
+        all.push((Kind::CertificateEarly, message));
+    }
+    all
 }
 
 /// Returns warnings about the addresses, speed and settings of this node and the other members.

@@ -87,6 +87,7 @@ fn scan_token_page(
     after: Option<&[u8]>,
 ) -> Result<Option<TokenPageFindings>, TablesError> {
     let (table, now) = (RowTable::Tokens, core.commit.admission.cluster_time());
+    let erasable_at = crate::time_for_erasing(core);
     let mut rows = strongroom_state::rows_page(
         &core.replica.state.latest(),
         table.number(),
@@ -100,7 +101,7 @@ fn scan_token_page(
         else {
             continue;
         };
-        if token.is_long_expired(now) {
+        if token.is_long_expired(erasable_at) {
             expired.push(token.id);
         }
         // 32 days, which is longer than any month.

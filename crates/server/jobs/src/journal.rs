@@ -69,19 +69,13 @@ pub async fn run(core: Arc<NodeCore>) {
             commit_journal_change_counts(&core).await;
             let is_due = oldest
                 .lock()
-                .is_some_and(|time| time.plus_ms(PRUNE_AT_AGE_MS) < conservative_now(&core));
+                .is_some_and(|time| time.plus_ms(PRUNE_AT_AGE_MS) < crate::time_for_erasing(&core));
             if is_due && internal_transactions::secrets_if_leading(&core).is_some() {
                 report(prune_journal(&core).await.map(|()| *oldest.lock() = None));
             }
         }
     };
     tokio::join!(measuring, writing);
-}
-
-/// Returns the earlier of cluster time and the members' median clock, so that one wrong clock can't
-/// cause a deletion.
-fn conservative_now(core: &NodeCore) -> UnixMillis {
-    core.commit.admission.cluster_time().min(core.cluster.median_clock().unwrap_or_default())
 }
 
 /// Reads the next page of rows from `from` up to, but excluding, `to`, and advances `from` past
@@ -115,7 +109,7 @@ impl JournalMeasurement {
     /// Adds new journal entries to each person's usage. Measures the whole journal again after an
     /// hour, or after much growth.
     async fn update(&mut self, core: &NodeCore) -> anyhow::Result<()> {
-        let now = core.clock.now();
+        let now = core.cluster.time.present();
         if now.0.abs_diff(self.full_measurement_at.0) > REMEASURE_MS
             || self.grown_bytes > REMEASURE_BYTES
         {
@@ -175,7 +169,7 @@ async fn commit_journal_change_counts(core: &NodeCore) {
 /// Deletes the entries of the journal of changes, and the records of ended credentials, that are
 /// past their retention time.
 async fn prune_journal(core: &NodeCore) -> anyhow::Result<()> {
-    let now = conservative_now(core);
+    let now = crate::time_for_erasing(core);
     // Delete journal entries last: while old ones remain, the next leader resumes the pruning.
     for table in [RowTable::EndedCredentials, RowTable::Journal] {
         let mut from = Vec::new();

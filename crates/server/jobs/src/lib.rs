@@ -19,3 +19,11 @@ pub mod regions;
 pub mod rewrite;
 pub mod schedule;
 pub mod time_ahead;
+
+/// Returns the time that has passed in any case, by which something old may be erased: the earlier
+/// of cluster time and the members' clocks. It is 0 while those are unknown, or a leap is pending.
+fn time_for_erasing(core: &strongroom_node::core::NodeCore) -> strongroom_base::UnixMillis {
+    let time = core.cluster.time.read();
+    let median = time.median.filter(|_| !time.is_leap_pending).unwrap_or_default();
+    core.commit.admission.cluster_time().min(median)
+}

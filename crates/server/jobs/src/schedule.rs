@@ -218,6 +218,10 @@ impl DueTasksPass {
         core: &NodeCore,
         secrets: &Secrets,
     ) -> Result<Option<ScheduledTaskLot>, TablesError> {
+        // If the leap is true, a deletion that is announced now would be due at once.
+        if core.cluster.time.read().is_leap_pending {
+            return Ok(None);
+        }
         let (state, now) = (core.replica.state.latest(), current_cluster_time(core));
         // Zero if too few members have reported their clocks.
         let median_clock = core.cluster.median_clock().unwrap_or_default();
@@ -273,11 +277,7 @@ async fn commit_tasks(
     tasks: &[(KeyTask, ScheduledKeyTask)],
 ) -> Result<Option<TransactionVerdict>, ScheduleError> {
     let mut done = Vec::new();
-    let median_clock = core.cluster.median_clock().unwrap_or_default();
     let decide = |ctx: &DecisionContext<'_>| -> Result<_, ReadError> {
-        // A cluster time that lags behind the clocks must not shorten the day between announcement
-        // and deletion.
-        let ctx = &DecisionContext { cluster_time: ctx.cluster_time.max(median_clock), ..*ctx };
         let mut decision = model::perform_due_tasks(ctx, tasks, &mut OsEntropy)?;
         if let Some(decision) = &mut decision {
             let events = iter::once(&decision.event).chain(&decision.additional_events);

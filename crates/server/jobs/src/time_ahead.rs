@@ -1,4 +1,6 @@
-//! Measures how far cluster time is ahead of the members' clocks, and reports it.
+//! Keeps the stored cluster time current, and logs when it differs from the members' clocks.
+//!
+//! An idle leader commits an entry every hour, so that the next start can tell downtime from a leap.
 //!
 //! While it is ahead, the leader also commits an entry every few seconds. Otherwise cluster time
 //! would not advance for reads of metadata, a restart would set it back to the last entry, and
@@ -13,8 +15,9 @@ use std::{
 };
 
 use strongroom_base::UnixMillis;
+use strongroom_model::TOLERATED_LEAD_MS;
 use strongroom_node::{
-    cluster::{clock::TOLERATED_LEAD_MS, time_lead::REPORTED_LEAD_MS},
+    cluster::{time::IDLE_MS_MAX, time_lead::REPORTED_LEAD_MS},
     core::NodeCore,
     entropy::random_u64,
 };
@@ -28,10 +31,6 @@ const TIME_ENTRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Interval between repeated warnings while cluster time stays ahead.
 const WARNING_INTERVAL: Duration = Duration::from_secs(24 * 3600);
-
-/// If the newest log entry is older than this at start-up, the node warns that its clock may be
-/// wrong.
-const SUSPICIOUS_IDLE_MS: u64 = 24 * 3_600_000;
 
 /// What to log about cluster time being ahead of the clocks.
 #[derive(Debug, PartialEq, Eq)]
@@ -66,7 +65,7 @@ impl TimeAheadReporter {
 /// Periodically measures and reports how far cluster time is ahead, and keeps cluster time
 /// advancing while it is. Never returns.
 pub async fn watch(core: Arc<NodeCore>) {
-    warn_if_clock_suspicious(core.replica.cluster_time(), core.clock.now());
+    let mut was_leap_pending = false;
     let mut tick = tokio::time::interval(MEASURE_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let (mut reporter, mut ticked) = (TimeAheadReporter::default(), Instant::now());
@@ -89,15 +88,22 @@ pub async fn watch(core: Arc<NodeCore>) {
                 tracing::info!("cluster time follows the members' clocks again")
             }
         }
-        let serves = core.lifecycle.serving_secrets().is_ok() && !core.is_draining();
-        let needs_entry =
+        let is_leap_pending = core.cluster.time.read().is_leap_pending;
+        match (std::mem::replace(&mut was_leap_pending, is_leap_pending), is_leap_pending) {
+            (false, true) => tracing::warn!(
+                "the members' clocks have leapt ahead, and cluster time does not follow yet; see \
+                 docs/failures.md, \"Wrong clocks\""
+            ),
+            (true, false) => tracing::info!("no leap of the members' clocks is pending any more"),
+            _ => {}
+        }
+        let is_needed_often =
             ahead_ms > TOLERATED_LEAD_MS || is_end_of_sessions_uncommitted(&core, time);
-        if leads && serves && needs_entry && ticked.elapsed() >= TIME_ENTRY_INTERVAL {
+        let is_due = (is_needed_often && ticked.elapsed() >= TIME_ENTRY_INTERVAL)
+            || time.since_ms(core.replica.cluster_time()) >= IDLE_MS_MAX;
+        if leads && is_due && !core.is_draining() {
             ticked = Instant::now();
-            let ticking = core.commit.admission.propose_hash_point(core.node, random_u64());
-            if let Ok(admitted) = tokio::time::timeout(TIME_ENTRY_INTERVAL, ticking).await {
-                tracing::trace!(?admitted, "an entry for the time alone");
-            }
+            commit_time(&core, TIME_ENTRY_INTERVAL).await;
         }
     }
 }
@@ -109,17 +115,17 @@ fn is_end_of_sessions_uncommitted(core: &NodeCore, time: UnixMillis) -> bool {
     renewal.is_some_and(|it| (core.replica.cluster_time()..time).contains(&it.sessions_end))
 }
 
-/// Warns if nothing was committed for a long time by this node's clock, which may be wrong. At this
-/// point the clock can still be corrected: cluster time advances with the next entry, and no entry
-/// is appended before an operator enters shares.
-fn warn_if_clock_suspicious(last: UnixMillis, clock: UnixMillis) {
-    let off_ms = clock.0.saturating_sub(last.0);
-    if last.0 != 0 && off_ms > SUSPICIOUS_IDLE_MS {
-        tracing::warn!(
-            off_hours = off_ms / 3_600_000,
-            "the newest entry is old by this machine's clock; if the clock is wrong, correct it \
-             before you unseal the node"
-        );
+/// Commits an entry with the current time, if this node leads and serves. A leader that stops does
+/// so, because clocks that are behind at the next start would otherwise revive what has expired
+/// since the last entry.
+pub async fn commit_time(core: &NodeCore, timeout: Duration) {
+    if core.cluster.raft.status().role == RaftRole::Leader
+        && core.lifecycle.serving_secrets().is_ok()
+    {
+        let ticking = core.commit.admission.propose_hash_point(core.node, random_u64());
+        if let Ok(admitted) = tokio::time::timeout(timeout, ticking).await {
+            tracing::trace!(?admitted, "an entry for the time alone");
+        }
     }
 }
 

@@ -12,6 +12,7 @@ pub mod reports;
 mod round_trips;
 pub mod settings;
 pub mod setup;
+pub mod time;
 pub mod time_lead;
 
 use std::sync::Arc;
@@ -20,7 +21,7 @@ use strongroom_base::UnixMillis;
 use strongroom_net::CertStore;
 use strongroom_raft::{MemberListTracker, PeerPool, RaftNode};
 
-use self::{reports::MemberReports, time_lead::ClusterTimeLead};
+use self::{reports::MemberReports, time::MembersTime, time_lead::ClusterTimeLead};
 
 /// The parts of a node's cluster layer: Raft, and what the node knows about the other members.
 pub struct ClusterParts {
@@ -34,6 +35,8 @@ pub struct ClusterParts {
     pub members: MemberListTracker,
     /// The last report of each other member.
     pub reports: Arc<MemberReports>,
+    /// The time by the members' clocks.
+    pub time: Arc<MembersTime>,
     /// How far cluster time is ahead of the members' clocks.
     pub time_lead: ClusterTimeLead,
     /// How this node is installed, as it reports to the other members.
@@ -51,6 +54,7 @@ impl ClusterParts {
         certificates: Arc<CertStore>,
         members: MemberListTracker,
         reports: Arc<MemberReports>,
+        time: Arc<MembersTime>,
     ) -> Self {
         let (time_lead, setup, leader_cooldown, upgrade_halt) = Default::default();
         Self {
@@ -59,6 +63,7 @@ impl ClusterParts {
             certificates,
             members,
             reports,
+            time,
             time_lead,
             setup,
             leader_cooldown,
@@ -69,6 +74,6 @@ impl ClusterParts {
     /// Returns the median of the members' wall clocks, if a majority reported recently.
     #[must_use]
     pub fn median_clock(&self) -> Option<UnixMillis> {
-        self.reports.median_clock(self.raft.status().members.len())
+        self.time.read().median
     }
 }

@@ -19,7 +19,7 @@ use tokio::sync::watch;
 
 use crate::{
     clock::WallClock,
-    cluster::{ClusterParts, quorum::QuorumComparer, reports::MemberReports},
+    cluster::{ClusterParts, quorum::QuorumComparer, reports::MemberReports, time::MembersTime},
     commit::{
         CommitParts,
         admission::BatchAdmission,
@@ -279,6 +279,9 @@ pub async fn open_node(
 
     let (peers, reports) =
         (raft.peers(), Arc::new(MemberReports::from_config(&config, clock.clone())));
+    let applied_time = Arc::clone(&observed.applied_time);
+    let time = MembersTime::new(clock.clone(), raft.clone(), Arc::clone(&reports), applied_time);
+    let time = Arc::new(time);
     let batch_signer = KeyringBatchSigner::new(&lifecycle, &signatures);
     let hash_points = Arc::clone(&observed.hash_points);
     let admission = Arc::new(BatchAdmission::new(
@@ -286,6 +289,7 @@ pub async fn open_node(
         state.clone(),
         Arc::clone(&lifecycle),
         Arc::clone(&reports),
+        Arc::clone(&time),
         Arc::clone(&metrics),
         signatures,
     ));
@@ -319,7 +323,7 @@ pub async fn open_node(
         draining: watch::Sender::new(false),
         fatal: FatalExit,
         replica,
-        cluster: ClusterParts::new(raft, certificates, members, reports),
+        cluster: ClusterParts::new(raft, certificates, members, reports, time),
         lifecycle,
         clock,
         seal: SealParts::new(root_key_access, backlog),

@@ -146,6 +146,7 @@ pub async fn start(mut config: Config, clock: WallClock) -> anyhow::Result<Arc<R
     let endpoints = listeners.endpoints().context("the addresses of the listeners")?;
     // If the system chose the port, advertise that one to other members and browsers.
     config.listen.client = endpoints.client;
+    let clock = if config.is_development { clock.trusted() } else { clock };
     let parts = open::open_node(config, Arc::clone(&certificates), clock).await?;
     let core = parts.core;
     let (metrics, callers) =

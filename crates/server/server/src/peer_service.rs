@@ -210,10 +210,13 @@ impl Node for PeerService {
             node_id: node.value(),
             address,
         };
+        let (believed, confirmed) = core.cluster.time.for_report();
         Ok(Response::new(peer::ReportResponse {
             state: core.lifecycle.phase() as u32,
             incarnation: Bytes::copy_from_slice(core.replica.data.incarnation().as_bytes()),
             clock_ms: core.clock.now().0,
+            believed_time_ms: believed.map(|time| time.0),
+            confirmed_time_ms: confirmed.map(|time| time.0),
             applied_index: core.cluster.raft.applied().0,
             initialised: core.cluster.raft.is_initialised(),
             verified: leadership::is_verified(core),

@@ -2,6 +2,7 @@
 
 mod builder;
 mod ceremony;
+mod time;
 mod upgrade;
 
 use std::{

@@ -26,6 +26,9 @@ pub struct Status {
     /// Cluster time, Unix milliseconds.
     #[serde(default)]
     pub cluster_time_ms: u64,
+    /// The node's own clock, Unix milliseconds.
+    #[serde(default)]
+    pub clock_ms: u64,
 }
 
 /// The seal section of a node's `/status` page.

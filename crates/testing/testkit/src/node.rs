@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use rustix::process::Signal;
 use strongroom_base::NodeId;
 use strongroom_net::PeerConnector;
+use strongroom_wire::caller_clock::CallerClock;
 use strongroom_wire::v1::{
     ResetUnsealRequest, SealNodeRequest, SealStatusResponse, SubmitShareRequest,
 };
@@ -458,8 +459,18 @@ impl Node {
         let what = format!("node {} belongs to a cluster", self.id);
         self.wait_status(&what, SEAL_STATE_TIMEOUT, |status| status.seal.state != "uninitialised")
             .await?;
+        // The holders sit at another machine whose clock agrees. So the node believes any time that
+        // a test has set, and any age of a fixture.
+        let clock =
+            CallerClock { time_ms: self.status().await?.clock_ms, machine: "holder".to_owned() };
         for share in shares {
-            self.submit_share(share).await.explain(&format!("a share for node {}", self.id))?;
+            let mut request = tonic::Request::new(SubmitShareRequest { share: share.clone() });
+            clock.add_to(request.metadata_mut());
+            self.caller()
+                .seal()
+                .submit_share(request)
+                .await
+                .explain(&format!("a share for node {}", self.id))?;
         }
         self.wait_seal("unsealed").await
     }

@@ -113,9 +113,9 @@ pub(crate) async fn advance_clocks(
     for id in stand.ids() {
         stand.machines.set_clock_offset(id, i64::from(days) * 86_400 + seconds)?;
     }
-    // The next leader follows the new clocks immediately.
     stand.cluster.kill_all()?;
-    stand.revive_all().await
+    stand.revive_all().await?;
+    stand.cluster.accept_time().await
 }
 
 /// Retries a call until it succeeds.

@@ -96,7 +96,7 @@ pub fn add_access_key(
             secret: key.secret.duplicate(),
             active: true,
             lock_out_count: user.lock_out_count,
-            created: ctx.node_time,
+            created: ctx.clocks.present,
             sole_holder: is_own_user && caller.sole_holder,
         },
     );
@@ -205,12 +205,14 @@ pub fn record_access_key_uses(
     let mut reader = DecisionReader::for_cluster(ctx);
     let mut updates = Vec::new();
     for (id, at) in uses {
+        // A date from a clock that is ahead would hide all uses until then.
+        let at = (*at).min(ctx.now());
         let row = access_key_row(ctx, *id);
         let exists = reader.find::<UserAccessKey>(row)?.is_some();
         let before = reader.find::<AccessKeyLastUse>(row)?;
-        let is_recent = before.is_some_and(|it| it.last_used.plus_ms(LAST_USE_RESOLUTION_MS) > *at);
+        let is_recent = before.is_some_and(|it| it.last_used.plus_ms(LAST_USE_RESOLUTION_MS) > at);
         if exists && !is_recent {
-            updates.push((row, *at));
+            updates.push((row, at));
         }
     }
     if updates.is_empty() {
@@ -231,7 +233,7 @@ pub struct AccessKeyView {
     pub id: AccessKeyId,
     /// Whether the key is active and has not been revoked by a lock-out.
     pub active: bool,
-    /// When the key was created, by the deciding node's clock.
+    /// When the key was created.
     pub created: UnixMillis,
     /// When the key was last used, accurate to about an hour. `None` if it was never used.
     pub last_used: Option<UnixMillis>,

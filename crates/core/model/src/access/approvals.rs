@@ -138,14 +138,14 @@ pub(crate) fn require_approval(
         reader.set_approval(ApprovalStatus::NotRequired);
         return Ok(Ok(()));
     };
-    let (ctx, now) = (reader.ctx, reader.ctx.cluster_time);
+    let ctx = reader.ctx;
     let Some(requested_by) = requester.person() else { return Ok(Err(Refusal::OwnChange)) };
     let id = request.derive_change_id(reader, requested_by);
     let existing = reader.find::<PendingChange>(RowId::change(id))?;
     let pending_list = reader.find::<PendingChanges>(RowId::singleton())?;
     let mut pending_list =
         pending_list.map(|pending_list| PendingChanges::clone(&pending_list)).unwrap_or_default();
-    if let Some(existing) = existing.filter(|existing| existing.expires > now) {
+    if let Some(existing) = existing.filter(|existing| existing.expires > ctx.latest_time()) {
         let Some(approver) = valid_approver(reader, &existing)? else {
             reader.set_approval(ApprovalStatus::Pending(id, Vec::new()));
             return Ok(Err(Refusal::ApprovalRequired { change: id }));
@@ -159,6 +159,10 @@ pub(crate) fn require_approval(
         ));
         return Ok(Ok(()));
     }
+    let now = match ctx.period_start() {
+        Ok(now) => now,
+        Err(refusal) => return Ok(Err(refusal)),
+    };
     let mut writes = remove_expired_changes(reader, &mut pending_list, id)?;
     // KMIP clients and teams may fill only half of the list, so that administrators always have
     // room.
@@ -179,7 +183,7 @@ pub(crate) fn require_approval(
     let expires = now.plus_ms(u64::from(rule.valid_hours) * HOUR_MS);
     pending_list.0.insert(id, expires);
     let ChangeRequest { operation, named_values, barred_approver } = request;
-    let (requester, created) = (requester.arn(ctx.cluster), ctx.node_time);
+    let (requester, created) = (requester.arn(ctx.cluster), ctx.clocks.present);
     let approver = None;
     let change = PendingChange {
         operation,
@@ -356,7 +360,7 @@ fn find_pending_change(
     reader: &mut DecisionReader<'_>,
     id: ChangeId,
 ) -> Result<Option<(FoundRow<PendingChange>, PendingChanges)>, ReadError> {
-    let now = reader.ctx.cluster_time;
+    let now = reader.ctx.latest_time();
     let change = reader.find::<PendingChange>(RowId::change(id))?;
     let Some(change) = change.filter(|change| change.expires > now) else { return Ok(None) };
     let pending_list = reader.must_find::<PendingChanges>(RowId::singleton())?;
@@ -443,7 +447,7 @@ pub fn pending_changes(
         let mut changes = Vec::new();
         for (id, expires) in pending_list.iter().flat_map(|pending_list| &pending_list.0) {
             let change = reads.find::<PendingChange>(ctx.rows, RowId::change(*id))?;
-            if let Some(change) = change.filter(|_| *expires > ctx.cluster_time) {
+            if let Some(change) = change.filter(|_| *expires > ctx.latest_time()) {
                 changes.push((*id, PendingChange::clone(&change)));
             }
         }

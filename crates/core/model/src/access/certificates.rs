@@ -154,8 +154,12 @@ pub fn update_certificate_list(
     reader.expect_plain(PlainName::RevokedCertificates, revoked.revision);
     let mut changes = Vec::new();
     for (id, used) in uses {
+        // A date from a clock that is ahead would hide all uses until then.
+        let used = used
+            .clone()
+            .map(|used| CallerCertificate { last_used: used.last_used.min(ctx.now()), ..used });
         let differs =
-            match (reader.find::<CallerCertificate>(client_certificate_row_id(*id))?, used) {
+            match (reader.find::<CallerCertificate>(client_certificate_row_id(*id))?, &used) {
                 (None, used) => used.is_some(),
                 (Some(listed), Some(used)) => {
                     listed.expires != used.expires
@@ -177,7 +181,7 @@ pub fn update_certificate_list(
     let mut writer = reader.finish_reading(AccessProof::without_caller());
     for (row, used) in changes {
         match used {
-            Some(used) => writer.put(row, used.clone()),
+            Some(used) => writer.put(row, used),
             None => writer.delete(RowTable::Certificates, row),
         }
     }

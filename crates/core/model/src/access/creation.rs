@@ -178,7 +178,7 @@ impl NewPrincipal {
             account: ctx.cluster.account.clone(),
             name: name.as_str().to_owned(),
             path: String::new(),
-            created: ctx.node_time,
+            created: ctx.clocks.present,
             tags: BTreeMap::new(),
             kind,
             access_keys: BTreeSet::new(),

@@ -256,7 +256,7 @@ pub struct EntityView {
     pub arn: String,
     /// Distinguishes the entity from earlier ones with the same name.
     pub id: PrincipalId,
-    /// When the entity was created, by the deciding node's clock.
+    /// When the entity was created.
     pub created: UnixMillis,
 }
 

@@ -74,7 +74,7 @@ pub fn create_group(
         policies: BTreeSet::new(),
         inline: BTreeSet::new(),
         tags: entity.tags,
-        created: ctx.node_time,
+        created: ctx.clocks.present,
     };
     let created = EntityView::from_group(ctx.cluster, &group);
     let mut writer = reader.finish_reading(proof);

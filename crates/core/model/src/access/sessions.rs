@@ -422,7 +422,7 @@ fn issue_session(
         return Err(Refusal::invalid("duration_seconds", problem));
     }
     let mut key = AccessKey::generate_for_session(&mut entropy);
-    let expires = expiry_after(ctx, request.duration_seconds.into());
+    let expires = expiry_after(ctx, request.duration_seconds.into())?;
     let mut record = store::SessionRecord {
         access_key_id: key.id.to_string(),
         secret: key.secret.expose().as_bytes().to_vec(),

@@ -108,7 +108,7 @@ pub struct TokenView {
     pub principal_name: String,
     /// The token's fixed role.
     pub role: Role,
-    /// When the token was created, by the deciding node's clock.
+    /// When the token was created.
     pub created: UnixMillis,
     /// The last millisecond of cluster time at which the token is valid, or `None` if it never
     /// expires.
@@ -225,6 +225,7 @@ pub fn create_token(
     }
     let is_own_user = recipient.principal().id == caller.principal_id();
     let expires = (request.ttl_seconds != 0).then(|| expiry_after(ctx, request.ttl_seconds));
+    let expires = or_refuse!(reader, event, expires.transpose());
     // Another token for the caller's own user grants nothing new, unless it outlives the caller's
     // credentials.
     if is_own_user && !caller.is_outlived_by(expires) {
@@ -254,7 +255,7 @@ pub fn create_token(
         principal: recipient.principal().id,
         lock_out_count: recipient.principal().lock_out_count,
         role: request.role,
-        created: ctx.node_time,
+        created: ctx.clocks.present,
         expires,
         created_by: Some(caller.principal_id()),
         issued_revision: writer.revision(),
@@ -335,7 +336,7 @@ pub fn renew_token(
     let mut writer = reader.finish_reading(proof);
     let token = TokenRecord {
         id,
-        created: ctx.node_time,
+        created: ctx.clocks.present,
         created_by: Some(old.principal),
         issued_revision: writer.revision(),
         sole_holder: true,
@@ -363,13 +364,9 @@ pub(crate) fn put_token(writer: &mut DecisionWriter, row_id: RowId, token: Token
     writer.put(row_id, token);
 }
 
-/// Returns the cluster time at which a lifetime of `seconds`, starting now, expires. A node whose
-/// clock is ahead does not lengthen a token's life.
-pub(crate) fn expiry_after(ctx: &DecisionContext<'_>, seconds: u64) -> UnixMillis {
-    let ttl = seconds.saturating_mul(1000);
-    // How far cluster time will advance during that lifetime.
-    let elapsed_ms = ttl.saturating_sub(ctx.ahead_ms).max(ttl / 2);
-    ctx.cluster_time.plus_ms(elapsed_ms)
+/// Returns the cluster time at which a lifetime of `seconds`, starting now, expires.
+pub(crate) fn expiry_after(ctx: &DecisionContext<'_>, seconds: u64) -> Result<UnixMillis, Refusal> {
+    Ok(ctx.period_start()?.plus_ms(ctx.clocks.cluster_ms_during(seconds.saturating_mul(1000))))
 }
 
 /// Reads the token with this public id for a list response. Returns `None` if it does not exist or
@@ -388,7 +385,7 @@ pub fn view_token(
     let attachments = reads.find::<PrincipalAttachments>(ctx.rows, principal_row)?;
     let state = role_state(&mut reads, ctx, token.role)?;
     let valid = attachments.is_some_and(|attachments| token.grants_role(&attachments, &state))
-        && !token.is_expired(ctx.cluster_time);
+        && !token.is_expired(ctx.latest_time());
     let principal = reads.find::<Principal>(ctx.rows, principal_row)?;
     let valid = valid
         && principal.as_ref().is_some_and(|user| user.accepts_credential(token.lock_out_count));

@@ -46,7 +46,7 @@ pub struct PrincipalView {
     pub name: String,
     /// The ARN by which policies refer to the principal.
     pub arn: String,
-    /// When the principal was created, by the deciding node's clock.
+    /// When the principal was created.
     pub created: UnixMillis,
     /// The user's fixed roles, in ascending order.
     pub roles: Vec<Role>,

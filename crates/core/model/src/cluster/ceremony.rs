@@ -308,8 +308,7 @@ impl<'a> InitInput<'a> {
             keyring_revision: self.revisions.keyring,
             applied: self.applied,
             cluster_time: UnixMillis::default(),
-            ahead_ms: 0,
-            node_time: self.node_time,
+            clocks: crate::Clocks::of_one_node(self.node_time),
         }
     }
 

@@ -133,7 +133,7 @@ pub fn invite_node(
     if earlier.is_some_and(|earlier| earlier.public_key.is_some()) {
         return Ok(reader.refuse(event, Refusal::InvitationUsed { node }));
     }
-    let expires = ctx.cluster_time.plus_ms(INVITATION_LIFETIME_MS);
+    let expires = or_refuse!(reader, event, ctx.period_start()).plus_ms(INVITATION_LIFETIME_MS);
     let row = NodeInvitation { secret_sha256: request.secret_sha256, expires, public_key: None };
     let mut writer = reader.finish_reading(proof);
     writer.put(RowId::node(node), row);
@@ -172,7 +172,7 @@ pub fn certify_invited_node(
             .is_none_or(|certified_key| certified_key == request.public_key);
         is_correct_secret
             && is_free
-            && ctx.cluster_time <= invitation.expires
+            && ctx.latest_time() <= invitation.expires
             && members.contains(node)
     });
     let Some(invitation) = valid else { return Ok(Err(Refusal::InvitationInvalid)) };

@@ -145,13 +145,13 @@ pub fn seal_cluster(
     reader.expect_plain(PlainName::SealConfig, revision);
     reader.expect_plain(PlainName::Cluster, ctx.cluster_revision);
     let keyring = wrap(reader.revision());
-    let sealed_ms = ctx.node_time.0.max(ctx.cluster.sealed_ms + 1);
+    let sealed_ms = ctx.clocks.own.0.max(ctx.cluster.sealed_ms + 1);
 
     let mut writer = reader.finish_reading(AccessProof::without_caller());
     writer.put_plain(PlainName::Cluster, ClusterInfo { sealed_ms, ..ctx.cluster.clone() }.encode());
     if seal.has_unattended_unseal() {
         let mut marked = seal.clone();
-        marked.block_unattended_unseal(ctx.node_time);
+        marked.block_unattended_unseal(ctx.clocks.own);
         writer.put_plain(PlainName::SealConfig, marked.encode());
     }
     writer.put_plain(PlainName::Keyring, keyring);

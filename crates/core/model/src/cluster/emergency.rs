@@ -73,7 +73,7 @@ pub fn grant_emergency_access(
         id,
         principal,
         role,
-        created: ctx.node_time,
+        created: ctx.clocks.present,
         expires: None,
         created_by: None,
         issued_revision: writer.revision(),

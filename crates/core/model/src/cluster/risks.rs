@@ -138,7 +138,7 @@ pub fn accept_risk(
         let accepted = RiskAcceptance {
             reason: reason.to_owned(),
             accepted_by: caller.principal.name.clone(),
-            accepted_at: ctx.node_time,
+            accepted_at: ctx.clocks.present,
             subjects: subjects.clone(),
         };
         risks.0.insert(id.to_owned(), accepted);

@@ -67,6 +67,7 @@ impl Refusal {
             Self::RoleNotAttached { .. } => Reason::RoleNotAttached,
             Self::LastAdministrator(_) => Reason::LastAdministrator,
             Self::LockedOut | Self::EndedByLockOut => Reason::LockedOut,
+            Self::ClockLeap { .. } => Reason::ClockLeap,
             Self::SuspectNotFound { .. } => Reason::PrincipalNotFound,
             Self::AlreadyInitialised => Reason::AlreadyInitialised,
             Self::InitTokenMismatch => Reason::InitTokenMismatch,
@@ -163,6 +164,7 @@ impl Refusal {
             | Self::LastAdministrator(_)
             | Self::LockedOut
             | Self::EndedByLockOut
+            | Self::ClockLeap { .. }
             | Self::EpochInUse { .. }
             | Self::PolicyInUse { .. }
             | Self::GroupInUse

@@ -419,14 +419,14 @@ fn is_permanently_invalid(
         TypedRow::AccessKey(key) => !DecisionReader::for_cluster(ctx)
             .must_find::<Principal>(RowId::principal(key.principal))?
             .accepts_credential(key.lock_out_count),
-        TypedRow::PendingChange(change) => change.expires <= ctx.cluster_time,
+        TypedRow::PendingChange(change) => change.expires <= ctx.latest_time(),
         TypedRow::Invitation(invitation) if invitation.public_key.is_none() => {
             let members = ctx
                 .rows
                 .read_plain_record(PlainName::Members)?
                 .and_then(|(_, bytes)| DesiredMemberList::decode(&bytes).ok());
             let node = name.parse().ok().and_then(|number| NodeId::new(number).ok());
-            invitation.expires < ctx.cluster_time
+            invitation.expires < ctx.latest_time()
                 || members.zip(node).is_some_and(|(members, node)| !members.contains(node))
         }
         _ => false,

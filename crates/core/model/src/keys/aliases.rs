@@ -38,7 +38,7 @@ pub struct AliasView {
     pub arn: String,
     /// The key that the alias points to.
     pub key: KeyId,
-    /// When the alias was created, by the deciding node's clock.
+    /// When the alias was created.
     pub created: UnixMillis,
     /// When the alias was last pointed at a key.
     pub updated: UnixMillis,
@@ -82,7 +82,7 @@ pub fn create_alias(
         Ok(aliases) => aliases,
         Err(refusal) => return Ok(reader.refuse(event, refusal)),
     };
-    let now = ctx.node_time;
+    let now = ctx.clocks.present;
     let change = ChangeRequest::new(OPERATION)
         .with("alias", name.as_str())
         .with("key", ctx.cluster.key_arn(key.id));
@@ -142,7 +142,7 @@ pub fn update_alias(
         return Ok(reader.refuse(event, refusal));
     }
     let mut writer = reader.finish_reading(proof);
-    let updated = Alias { key: key.id, updated: ctx.node_time, ..Alias::clone(&alias) };
+    let updated = Alias { key: key.id, updated: ctx.clocks.present, ..Alias::clone(&alias) };
     writer.put(name.row(ctx), updated);
     writer.put(RowId::key(old.id), without_alias(&old_key_aliases, name));
     writer.put(RowId::key(key.id), with_alias(aliases, name));

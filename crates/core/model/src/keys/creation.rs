@@ -338,7 +338,7 @@ pub fn create_key(
         usage: request.usage,
         state: if material.is_some() { KeyState::Enabled } else { KeyState::PendingImport },
         description: request.description.as_str().to_owned(),
-        created: ctx.node_time,
+        created: ctx.clocks.present,
         current_version: version,
         origin: request.origin,
         created_by: caller.principal_id(),
@@ -384,7 +384,7 @@ pub fn create_key(
     let mut writer = reader.finish_reading(proof);
     if let Some(row) = client_token {
         let operation = Operation::CreateKey.number();
-        let (request_digest, created_at) = (request.digest(), ctx.node_time);
+        let (request_digest, created_at) = (request.digest(), ctx.clocks.present);
         writer.put(row, ClientToken { operation, request_digest, created_key: id, created_at });
     }
     if !request.tags.is_empty() {

@@ -85,7 +85,7 @@ pub fn schedule_key_deletion(
         return Ok(reader.refuse(event, Refusal::KeyHasReplicas { key: key.id }));
     }
     let days = request.waiting_period_days;
-    let deletion = ctx.cluster_time.plus_ms(days_to_ms(days));
+    let deletion = or_refuse!(reader, event, ctx.period_start()).plus_ms(days_to_ms(days));
     let state = KeyState::PendingDeletion;
     let planned = ScheduledDeletion { date: deletion, announced: false };
     let after = Key { state, deletion: Some(planned), ..Key::clone(&key) };

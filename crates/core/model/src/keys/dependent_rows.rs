@@ -126,8 +126,7 @@ mod tests {
             keyring_revision: Revision(1),
             applied: LogIndex(1),
             cluster_time: UnixMillis(1),
-            ahead_ms: 0,
-            node_time: UnixMillis(1),
+            clocks: crate::Clocks::of_one_node(UnixMillis(1)),
         };
         let mut reader = DecisionReader::for_cluster(&ctx);
         let belongings = KeyDependentRows::read(&mut reader, key)?;

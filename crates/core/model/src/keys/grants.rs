@@ -318,7 +318,7 @@ pub fn create_grant(
         retiring_principal,
         operations: request.operations.iter().cloned().collect(),
         constraint: request.constraint.clone(),
-        created: ctx.node_time,
+        created: ctx.clocks.present,
         created_by: caller.principal_id(),
         name_generation: name_generation(&mut reader)?,
         rule,

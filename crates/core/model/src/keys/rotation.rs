@@ -206,7 +206,7 @@ fn rotate_imported(
     let version = KeyVersion(key.current_version.0 + 1);
     let imports = reader.must_find::<KeyImports>(RowId::key(key.id))?;
     // Material that has expired and is about to be deleted would make the key unusable.
-    let now = reader.ctx.cluster_time;
+    let now = reader.ctx.latest_time();
     let is_unexpired = |material: &&ImportedMaterial| material.valid_to.is_none_or(|end| now < end);
     let Some(material) = imports.material(version).filter(is_unexpired) else {
         return Ok(reader.refuse(event, Refusal::NoNewMaterial { key: key.id }));

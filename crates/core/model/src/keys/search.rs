@@ -401,7 +401,7 @@ pub struct KeyListing {
     pub state: KeyState,
     pub spec: KeySpec,
     pub usage: KeyUsage,
-    /// When the key was created, by the deciding node's clock.
+    /// When the key was created.
     pub created: UnixMillis,
     /// Whether this is a customer-managed or a service-managed key.
     pub manager: KeyManager,

@@ -131,7 +131,7 @@ fn create_service_key(
 ) -> Result<DecisionOutcome<KeyView>, ReadError> {
     let ctx = reader.ctx;
     let (id, version) = (KeyId::from_random(fresh_id(entropy)), KeyVersion::FIRST);
-    let (row, now) = (RowId::key(id), ctx.node_time);
+    let (row, now) = (RowId::key(id), ctx.clocks.present);
     reader.expect_absent(RowTable::Keys, row);
     reader.expect_absent(RowTable::KeyMaterials, RowId::material(id, version));
     reader.expect_absent(RowTable::KeyAliases, row);

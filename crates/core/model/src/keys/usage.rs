@@ -360,7 +360,7 @@ fn alternative_materials(
         key.restored_versions().iter().filter(|it| it.shares_number && it.version == version)
     {
         match added.valid_to {
-            Some(end) if end <= reader.ctx.cluster_time => continue,
+            Some(end) if end <= reader.ctx.latest_time() => continue,
             Some(end) => reader.valid_until(UnixMillis(end.0 - 1)),
             None => {}
         }
@@ -410,7 +410,7 @@ fn require_key_usable(
 ) -> Result<(), Refusal> {
     require_supported_algorithm(key, access_request)?;
     require_state(key, access_request.operation)?;
-    require_unexpired_material(key, reader.ctx.cluster_time)?;
+    require_unexpired_material(key, reader.ctx.latest_time())?;
     if let Some(end) = key.valid_to {
         reader.valid_until(UnixMillis(end.0 - 1));
     }

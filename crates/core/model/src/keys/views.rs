@@ -26,7 +26,7 @@ pub struct KeyView {
     pub arn: String,
     /// The account that owns the key.
     pub account: AccountId,
-    /// When the key was created, by the deciding node's clock.
+    /// When the key was created.
     pub created: UnixMillis,
     /// The KMS key's life-cycle state, such as enabled, disabled or pending deletion.
     pub state: KeyState,
@@ -185,7 +185,7 @@ pub fn get_public_key(
         }
         let allowed = require_state(&key, Operation::GetPublicKey);
         if let Err(refusal) =
-            allowed.and_then(|()| require_unexpired_material(&key, ctx.cluster_time))
+            allowed.and_then(|()| require_unexpired_material(&key, ctx.latest_time()))
         {
             return Ok(Err(refusal));
         }

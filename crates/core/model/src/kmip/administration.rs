@@ -117,6 +117,9 @@ pub fn update_object(
         return Ok(reader.refuse(event, kmip_object_not_found()));
     };
     let mut event = before.add_to_event(event.fact(facts::principal(user.id)));
+    if matches!(update, KmipAdminUpdate::ScheduleDeletion) {
+        or_refuse!(reader, event, ctx.period_start());
+    }
     let after =
         or_refuse!(reader, event, apply_admin_update(ctx, &before, update).map_err(Refusal::from));
     let mut change = KmipRowChanges::default();

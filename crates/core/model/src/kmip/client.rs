@@ -113,6 +113,9 @@ pub fn perform_object_operation(
     if makes_something && hold::is_object_held(ctx, &object)? {
         return Ok(reader.refuse(event, Refusal::MaterialHeld { key: object.id }));
     }
+    if matches!(action, KmipObjectAction::Destroy) {
+        or_refuse!(reader, event, ctx.period_start());
+    }
     let (content, now, id) = (&object.content, now_seconds(ctx), unique_identifier_item(object.id));
     let mut secret = || reader.must_find::<KmipSecret>(object.row_id());
     let done = match action {
@@ -122,7 +125,7 @@ pub fn perform_object_operation(
         KmipObjectAction::Cipher(cipher) => {
             let key = secret()?;
             let done = cipher
-                .resolve_mode(content, key.0.expose(), now)
+                .resolve_mode(content, key.0.expose(), (ctx.latest_time().0 / 1000).cast_signed())
                 .and_then(|mode| run_kmip_cipher(cipher, mode, key.0.expose(), entropy));
             done.map(|items| (None, [id].into_iter().chain(items).collect()))
         }

@@ -41,7 +41,7 @@ impl TokenIndex {
         let mut by_user = BTreeMap::<_, Vec<_>>::new();
         for row in list_rows(RowTable::Tokens)? {
             let token = ReadSet::default().find::<TokenRecord>(ctx.rows, row)?;
-            if let Some(token) = token.filter(|token| !token.is_expired(ctx.cluster_time)) {
+            if let Some(token) = token.filter(|token| !token.is_expired(ctx.latest_time())) {
                 by_user.entry(token.principal).or_default().push(row);
             }
         }

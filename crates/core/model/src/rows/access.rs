@@ -26,7 +26,7 @@ pub struct Principal {
     pub name: String,
     /// The IAM path that precedes the name in the ARN, such as `team/`. Usually empty.
     pub path: String,
-    /// Creation time, by the deciding node's clock.
+    /// Creation time.
     pub created: UnixMillis,
     /// Tag values by tag key. Policies can refer to them.
     pub tags: BTreeMap<String, String>,
@@ -166,7 +166,7 @@ pub struct TokenRecord {
     pub principal: PrincipalId,
     /// The fixed role that the token was issued for.
     pub role: Role,
-    /// Creation time, by the deciding node's clock.
+    /// Creation time.
     pub created: UnixMillis,
     /// The last millisecond of cluster time at which the token is valid, or `None` if it never
     /// expires.

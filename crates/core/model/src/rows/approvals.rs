@@ -85,7 +85,7 @@ pub struct PendingChange {
     pub requested_by: PrincipalId,
     /// The ARN of the requester.
     pub requester_arn: String,
-    /// When the change was requested, by the deciding node's clock.
+    /// When the change was requested.
     pub created: UnixMillis,
     /// When the change expires, in cluster time.
     pub expires: UnixMillis,

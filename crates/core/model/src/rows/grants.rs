@@ -55,7 +55,7 @@ pub struct Grant {
     pub operations: BTreeSet<String>,
     /// Constraint on the encryption context.
     pub constraint: Option<GrantContextConstraint>,
-    /// Creation time, by the deciding node's clock.
+    /// Creation time.
     pub created: UnixMillis,
     /// The user or role that called `CreateGrant`.
     pub created_by: PrincipalId,

@@ -24,7 +24,7 @@ pub struct UserAccessKey {
     pub secret: AccessKeySecret,
     /// Whether the access key can be used.
     pub active: bool,
-    /// Creation time, by the deciding node's clock.
+    /// Creation time.
     pub created: UnixMillis,
     /// Whether nobody but its own user has ever had the access key.
     pub sole_holder: bool,
@@ -104,7 +104,7 @@ pub struct IdentityProvider {
     pub keys: String,
     /// Additional CA certificates to trust for the provider's URL, in PEM.
     pub ca: String,
-    /// Creation time, by the deciding node's clock.
+    /// Creation time.
     pub created: UnixMillis,
     /// Tag values by tag key.
     pub tags: BTreeMap<String, String>,

@@ -137,7 +137,7 @@ pub struct Key {
     pub state: KeyState,
     /// The owner's description of the key, with at most 8,192 characters.
     pub description: String,
-    /// Creation time, by the deciding node's clock.
+    /// Creation time.
     pub created: UnixMillis,
     /// The key version whose material is used to encrypt.
     pub current_version: KeyVersion,
@@ -283,7 +283,7 @@ pub struct ClientToken {
     pub request_digest: [u8; 32],
     /// The key that the first request with this idempotency token created.
     pub created_key: KeyId,
-    /// Creation time, by the deciding node's clock.
+    /// Creation time.
     pub created_at: UnixMillis,
 }
 

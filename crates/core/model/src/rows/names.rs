@@ -15,9 +15,9 @@ pub struct Alias {
     pub name: String,
     /// The key that the alias points to.
     pub key: KeyId,
-    /// Creation time, by the deciding node's clock.
+    /// Creation time.
     pub created: UnixMillis,
-    /// When the alias was last pointed at a key, by the deciding node's clock.
+    /// When the alias was last pointed at a key.
     pub updated: UnixMillis,
 }
 

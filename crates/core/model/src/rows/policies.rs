@@ -21,7 +21,7 @@ pub struct ManagedPolicy {
     pub text: String,
     /// The parsed form of `text`.
     pub document: PolicyDocument,
-    /// Creation time, by the deciding node's clock.
+    /// Creation time.
     pub created: UnixMillis,
     /// When the document was last replaced.
     pub updated: UnixMillis,
@@ -99,7 +99,7 @@ pub struct Group {
     pub name: String,
     /// Names of the managed policies that are attached to the group.
     pub policies: BTreeSet<String>,
-    /// Creation time, by the deciding node's clock.
+    /// Creation time.
     pub created: UnixMillis,
     /// The IAM path that precedes the name in the ARN, such as `team/`. Usually empty.
     pub path: String,
@@ -172,7 +172,7 @@ impl AttachmentCount {
 /// migration reads it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StrictPermissions {
-    /// When strict permissions were turned on, by the deciding node's clock.
+    /// When strict permissions were turned on.
     pub since: UnixMillis,
 }
 

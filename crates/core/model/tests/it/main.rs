@@ -8,6 +8,7 @@ mod approvals;
 mod audit;
 mod backups;
 mod ceremony;
+mod clocks;
 mod deletion;
 mod grants;
 mod guards;

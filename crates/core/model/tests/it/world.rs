@@ -119,8 +119,7 @@ impl View {
             keyring_revision: self.revision(PlainName::Keyring),
             applied: self.applied,
             cluster_time: cluster_time(&self.tables).unwrap(),
-            ahead_ms: 0,
-            node_time: self.node_time,
+            clocks: strongroom_model::Clocks::of_one_node(self.node_time),
         }
     }
 

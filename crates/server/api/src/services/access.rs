@@ -47,14 +47,14 @@ impl AccessService {
 }
 
 /// Converts a login token's stored details, without its secret, to the gRPC message.
-fn token_metadata_message(view: &TokenView) -> v1::TokenMetadata {
+fn token_metadata_message(core: &NodeCore, view: &TokenView) -> v1::TokenMetadata {
     v1::TokenMetadata {
         token_id: view.id.to_string(),
         principal_id: view.principal.to_string(),
         principal_name: view.principal_name.clone(),
         role: fixed_role_to_wire(view.role),
         created_ms: view.created.0,
-        expires_ms: view.expires.map_or(0, |expires| expires.0),
+        expires_ms: view.expires.map_or(0, |expires| core.cluster.time.shown_expiry(expires).0),
         valid: view.valid,
     }
 }
@@ -89,14 +89,14 @@ fn with_session_limits(
 }
 
 /// Converts a new session, including its secret credentials, to the response for its caller.
-fn session_response(session: NewSession) -> v1::AssumeRoleResponse {
+fn session_response(core: &NodeCore, session: NewSession) -> v1::AssumeRoleResponse {
     let record = session.key.session.as_deref().unwrap_or_default();
     v1::AssumeRoleResponse {
         token: session.key.expose_text().expose().to_owned(),
         access_key_id: session.key.id.to_string(),
         secret_access_key: session.key.secret.expose().to_owned(),
         session_token: data_encoding::BASE64URL_NOPAD.encode(record),
-        expires_ms: session.expires.0,
+        expires_ms: core.cluster.time.shown_expiry(session.expires).0,
         arn: session.arn,
         assumed_role_id: session.user_id.unwrap_or_default(),
         source_identity: session.source_identity.unwrap_or_default(),
@@ -130,7 +130,7 @@ impl AccessService {
         .await?;
         Ok(v1::CreateTokenResponse {
             token: created.token.expose_text().expose().to_owned(),
-            metadata: Some(token_metadata_message(&created.view)),
+            metadata: Some(token_metadata_message(&self.core, &created.view)),
             principal_created: created.is_of_new_user,
         })
     }
@@ -153,7 +153,8 @@ impl AccessService {
             .read(&self.core, &caller, |ctx, scope, after| {
                 TablePageScan { table: RowTable::TokenIds, after, limit }.run(&self.core, |row| {
                     let Ok(id) = TokenId::from_slice(row.as_bytes()) else { return Ok(None) };
-                    Ok(model::view_token(ctx, scope, id)?.as_ref().map(token_metadata_message))
+                    Ok(model::view_token(ctx, scope, id)?
+                        .map(|view| token_metadata_message(&self.core, &view)))
                 })
             })
             .await?;
@@ -172,7 +173,7 @@ impl AccessService {
             model::renew_token(ctx, by, &new, entropy)
         })
         .await?;
-        Ok(v1::RenewTokenResponse { metadata: Some(token_metadata_message(&view)) })
+        Ok(v1::RenewTokenResponse { metadata: Some(token_metadata_message(&self.core, &view)) })
     }
 
     /// Handles `RevokeToken`: revokes one login token, or those of a fixed role.
@@ -256,7 +257,9 @@ impl AccessService {
                 principal_name: by.principal.name.clone(),
                 role: fixed_role_to_wire(by.role),
                 token_id: by.token().map_or(String::new(), |(_, id)| id.to_string()),
-                expires_ms: by.expires.map_or(0, |expires| expires.0),
+                expires_ms: by
+                    .expires
+                    .map_or(0, |expires| self.core.cluster.time.shown_expiry(expires).0),
                 arn: by.arn(ctx.cluster),
                 session_name: by.session().map_or(String::new(), |session| session.name.clone()),
                 access_key_id: by.access_key().map_or(String::new(), |id| id.to_string()),
@@ -286,7 +289,7 @@ impl AccessService {
                     }
                     None => model::create_access_key(ctx, by, &user, entropy)?,
                 };
-                Ok(decided.map(|key| (key, ctx.node_time)))
+                Ok(decided.map(|key| (key, ctx.clocks.present)))
             })
             .await?;
         Ok(v1::CreateAccessKeyResponse {
@@ -363,7 +366,7 @@ impl AccessService {
             model::assume_role(ctx, by, &validated, entropy)
         })
         .await?;
-        Ok(session_response(session))
+        Ok(session_response(&self.core, session))
     }
 
     /// Handles `GetSessionToken`: returns temporary credentials with the rights of the caller's
@@ -378,6 +381,6 @@ impl AccessService {
             model::get_session_token(ctx, by, validated, entropy)
         })
         .await?;
-        Ok(session_response(session))
+        Ok(session_response(&self.core, session))
     }
 }

@@ -10,6 +10,7 @@ use strongroom_base::limits;
 use strongroom_jobs::backup;
 use strongroom_model::{self as model, facts};
 use strongroom_node::{
+    cluster::time::acceptance,
     commit::{
         attempt::{RequestEffect, commit, read},
         caller::UnverifiedCaller,
@@ -130,6 +131,7 @@ impl BackupService {
         request: v1::RestoreBackupRequest,
     ) -> Result<v1::RestoreBackupResponse, HandlerError> {
         require_operator(&caller)?;
+        acceptance::confirm_by_other_machine(&self.core, caller.clock.as_ref());
         Ok(restore::restore(&self.core, &caller, request).await?)
     }
 

@@ -171,7 +171,7 @@ impl CertificatesService {
         let join = current_members.iter().filter(|member| member.voter);
         Ok(v1::InviteNodeResponse {
             secret: secret.to_string(),
-            expires_ms: expires.0,
+            expires_ms: core.cluster.time.shown_expiry(expires).0,
             ca: pem::certificate_to_pem(&ca),
             join: join.map(|member| member.member.address.clone()).collect(),
             cluster_id: core.config.cluster.id.to_string(),

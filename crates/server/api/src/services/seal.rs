@@ -11,6 +11,7 @@ use strongroom_barrier::{self as barrier, Share, ShareRefusal};
 use strongroom_base::limits;
 use strongroom_model::{self as model, facts};
 use strongroom_node::{
+    cluster::time::acceptance,
     commit::{
         attempt::{RequestEffect, commit},
         caller::UnverifiedCaller,
@@ -400,6 +401,7 @@ impl SealService {
         let share = Zeroizing::new(request.share);
         let _entry = self.acquire_share_entry_permit(&caller)?;
         self.enter_share(&caller, &share).await?;
+        acceptance::confirm_by_other_machine(&self.core, caller.clock.as_ref());
         let status = Some(seal_status(&self.core));
         Ok(v1::SubmitShareResponse { status })
     }

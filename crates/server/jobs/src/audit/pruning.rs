@@ -28,9 +28,7 @@ pub(super) async fn prunable_end(
     let Some(retention) = retention_state.limits_in_force(setup::disk_room(core)) else {
         return Ok(0);
     };
-    // Use the earlier of the two clocks, so that a single clock that runs ahead can't cause
-    // pruning.
-    let now = core.commit.admission.cluster_time().min(core.clock.now());
+    let now = crate::time_for_erasing(core);
     read_state(core, move |tables| {
         let mut window = RetainedAuditRange::estimate(tables)?;
         if retention.max_bytes.is_some_and(|limit| window.bytes() > limit) {

@@ -26,7 +26,7 @@ pub fn sample_audit_log(core: &NodeCore) -> Option<AuditSample> {
         .into_iter()
         .filter(|it| it.is_paused || !it.row.progress.problem.is_empty())
         .collect();
-    let now = core.replica.cluster_time().max(core.clock.now());
+    let now = core.replica.cluster_time().max(core.cluster.time.present());
     let read = |tables: &strongroom_storage::StateReader<'_>| {
         let window = RetainedAuditRange::estimate(tables)?;
         Ok::<_, TablesError>((

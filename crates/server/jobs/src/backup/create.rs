@@ -212,7 +212,7 @@ fn stream_snapshot_as_backup(
     let header = BackupFileHeader {
         unerased,
         has_replaced_secrets,
-        ..contents.header(core.node.value(), manifest, core.clock.now())
+        ..contents.header(core.node.value(), manifest, core.cluster.time.present())
     };
     let (mut encoder, first) = BackupEncoder::begin(&header, manifest, sign);
     if !send_chunk(chunks, first) {

@@ -44,7 +44,7 @@ type ExposedRowDates = BTreeMap<(u32, Vec<u8>), UnixMillis>;
 #[must_use]
 pub fn current_exposure(core: &NodeCore) -> Option<BackupExposure> {
     let UnbackedMaterial { key_versions, oldest } = (*core.monitoring.exposure.lock())?;
-    let age_ms = core.clock.now().0.saturating_sub(oldest.0);
+    let age_ms = core.cluster.time.present().0.saturating_sub(oldest.0);
     let progress = core.replica.backups.progress();
     let is_being_copied =
         age_ms < COPY_GRACE_PERIOD_MS && progress.has_chain() && !progress.unreachable;
@@ -136,7 +136,7 @@ fn count_unbacked_material(
     {
         // This material has been exposed since the backups were lost, not since its creation.
         let counted = core.monitoring.exposure.lock().filter(|before| before.key_versions > 0);
-        let since = counted.map_or_else(|| core.clock.now(), |before| before.oldest);
+        let since = counted.map_or_else(|| core.cluster.time.present(), |before| before.oldest);
         dates = material_written_after(&tables, stored, since)?;
     }
     // A rotation has two rows in the journal, but must count only once.

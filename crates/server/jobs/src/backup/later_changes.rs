@@ -33,8 +33,7 @@ pub(super) fn list_missing_changes(
         keyring_revision: Revision::ABSENT,
         applied: LogIndex(0),
         cluster_time: time,
-        ahead_ms: 0,
-        node_time: time,
+        clocks: strongroom_model::Clocks::of_one_node(time),
     };
     let mut reader = JournalReader::unrestricted(&ctx);
     let mut found =

@@ -206,7 +206,7 @@ async fn attempt_backup<'a>(
     let retention = BackupRetention {
         backups: scheduled.schedule.keep,
         log_hours: scheduled.progress.options.keep_log_hours,
-        now: started_at.min(core.clock.now()),
+        now: started_at.min(core.cluster.time.present()),
     };
     let period_ms = u64::from(scheduled.schedule.every_hours) * 3_600_000;
     let last = scheduled.runs.last.as_ref();
@@ -293,7 +293,9 @@ async fn back_up_and_prune<'a>(
         return Err(ScheduledBackupError::Stopped);
     }
     let pruned = match survey_and_record_fork(core, &timeline, SurveyScope::Whole).await {
-        Ok(_) if retention.keeps_everything() => BackupPruningOutcome::default(),
+        Ok(_) if retention.keeps_everything() || core.cluster.time.read().is_leap_pending => {
+            BackupPruningOutcome::default()
+        }
         Ok(Ok(survey)) => retention::prune_backups(&timeline, &survey, retention, &name).await,
         Ok(Err(error)) => {
             BackupPruningOutcome { deleted: Vec::new(), problem: Some(format!("{error:#}")) }
@@ -337,7 +339,7 @@ async fn write_and_verify_backup(
     let archive = &timeline.location;
     let random = random_u64().to_be_bytes();
     let random = *random.first_chunk().expect("eight bytes have a first four");
-    let name = name::new_backup_name(name_prefix, core.clock.now().0, random);
+    let name = name::new_backup_name(name_prefix, core.cluster.time.present().0, random);
     timeline.fork_detection.lock().newest_backup = Some(name.clone());
     let written =
         archive.put_backup(&name, backup_stream(core)).await.map_err(|error| match error {

@@ -1,24 +1,19 @@
 //! Cluster time: how a leader gives timestamps to Raft entries.
 //!
-//! Cluster time is the largest stamp so far. A leader raises it no faster than its own monotonic
-//! clock runs. After a gap (an idle period, an election or an outage) it may catch up to the median
-//! of the members' wall clocks. So a single wrong clock can't move cluster time. That takes a
-//! majority of wrong clocks.
+//! Cluster time is the largest stamp so far. It follows the present: the median of the members'
+//! wall clocks, as far as that is [believed](super::time). So a single wrong clock can't move it.
 //!
-//! If a majority was ahead and is then corrected, cluster time is ahead of the clocks. It never
-//! goes back, but runs at half speed until they have caught up. Periods are shortened accordingly
-//! ([`strongroom_model::DecisionContext`]).
+//! If a majority was ahead and is then corrected, cluster time is ahead of the present. It never
+//! goes back, but runs at half speed until the clocks have caught up. Periods are shortened
+//! accordingly ([`strongroom_model::Clocks`]).
 
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use strongroom_base::UnixMillis;
+use strongroom_model::TOLERATED_LEAD_MS;
 
-/// A gap between stamps after which a leader may catch up to the median.
-const CATCH_UP_GAP: Duration = Duration::from_secs(2);
-
-/// How far cluster time may be ahead of the members' clocks and still run at full speed.
-pub const TOLERATED_LEAD_MS: u64 = 10_000;
+use super::time::whole_ms;
 
 /// How far a leader's reported cluster time may be ahead of the members' clocks and still be
 /// accepted. Well-maintained clocks differ by less.
@@ -40,23 +35,20 @@ struct LastStamp {
     /// The instant that the stamp stands for. A remaining fraction of a millisecond is carried over
     /// to the next stamp.
     at: Instant,
-    /// Whether a catch-up is still due, because no median has been available since the last gap.
-    catch_up_pending: bool,
 }
 
 impl StampClock {
     /// Assigns the stamp for an entry proposed at `now`.
     ///
-    /// `applied` is cluster time in this node's state. `median` is the median of the members' wall
-    /// clocks, or `None` if too few members reported recently.
+    /// `applied` is cluster time in this node's state. `present` is the believed time.
     pub(crate) fn stamp(
         &self,
         now: Instant,
         applied: UnixMillis,
-        median: Option<UnixMillis>,
+        present: UnixMillis,
     ) -> UnixMillis {
         let mut last = self.last_stamp.lock();
-        let next = next_stamp(*last, now, applied, median);
+        let next = next_stamp(*last, now, applied, present);
         *last = Some(next);
         next.stamp
     }
@@ -66,50 +58,40 @@ impl StampClock {
         &self,
         now: Instant,
         applied: UnixMillis,
-        median: Option<UnixMillis>,
+        present: UnixMillis,
     ) -> UnixMillis {
-        next_stamp(*self.last_stamp.lock(), now, applied, median).stamp
+        next_stamp(*self.last_stamp.lock(), now, applied, present).stamp
     }
 }
 
-/// Computes the cluster time for the next Raft entry: the last stamp plus the elapsed time, or
-/// after a gap the members' median clock if that is later.
+/// Computes the cluster time for the next Raft entry: the last stamp plus the elapsed time, or the
+/// present if that is later.
 fn next_stamp(
     last: Option<LastStamp>,
     now: Instant,
     applied: UnixMillis,
-    median: Option<UnixMillis>,
+    present: UnixMillis,
 ) -> LastStamp {
-    let (running, at, gap) = match last {
-        Some(LastStamp { stamp, at, catch_up_pending }) if stamp >= applied => {
-            let elapsed = now.saturating_duration_since(at);
-            let ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
-            let (running, ms) = advance_stamp(stamp, ms, median);
-            let at = at.checked_add(Duration::from_millis(ms)).unwrap_or(now);
-            (running, at, catch_up_pending || elapsed >= CATCH_UP_GAP)
+    let running = match last {
+        Some(LastStamp { stamp, at }) if stamp >= applied => {
+            let elapsed_ms = whole_ms(now.saturating_duration_since(at));
+            let (stamp, ms) = advance_stamp(stamp, elapsed_ms, present);
+            LastStamp { stamp, at: at.checked_add(Duration::from_millis(ms)).unwrap_or(now) }
         }
         // This is the first stamp, or another leader has assigned stamps since. This node's clock
         // says nothing about the time in between.
-        _ => (applied, now, true),
+        _ => LastStamp { stamp: applied, at: now },
     };
-    match median {
-        Some(median) if gap && median > running => {
-            LastStamp { stamp: median, at: now, catch_up_pending: false }
-        }
-        _ => LastStamp { stamp: running, at, catch_up_pending: gap && median.is_none() },
-    }
+    if present > running.stamp { LastStamp { stamp: present, at: now } } else { running }
 }
 
-/// Advances `stamp` by `ms` of real time, at half speed while it is too far ahead of `median`.
+/// Advances `stamp` by `ms` of real time, at half speed while it is too far ahead of `present`.
 /// Returns the new stamp, and how many of the `ms` it accounts for.
-fn advance_stamp(stamp: UnixMillis, ms: u64, median: Option<UnixMillis>) -> (UnixMillis, u64) {
+fn advance_stamp(stamp: UnixMillis, ms: u64, present: UnixMillis) -> (UnixMillis, u64) {
     let (full, half) = (stamp.plus_ms(ms), stamp.plus_ms(ms / 2));
-    match median.map(|median| median.plus_ms(TOLERATED_LEAD_MS)) {
-        Some(tolerated) if half > tolerated => (half, ms / 2 * 2),
-        // The clocks caught up during this interval.
-        Some(tolerated) if full > tolerated => (tolerated, ms),
-        _ => (full, ms),
-    }
+    let tolerated = present.plus_ms(TOLERATED_LEAD_MS);
+    // The clocks may have caught up during this interval.
+    if half > tolerated { (half, ms / 2 * 2) } else { (full.min(tolerated), ms) }
 }
 
 /// Returns the cluster time to use for a read, after checking the time that the leader `reported`.
@@ -154,26 +136,15 @@ pub(crate) fn median_clock(clocks: &mut [UnixMillis], members: usize) -> Option<
 mod tests {
     use super::*;
 
+    /// A busy cluster whose machines were suspended must not go on with the old time.
     #[test]
-    fn a_wild_median_moves_nothing_between_stamps() {
-        let clock = StampClock::default();
-        let start = Instant::now();
-        let first = clock.stamp(start, UnixMillis(0), Some(UnixMillis(1000)));
-        assert_eq!(first, UnixMillis(1000));
+    fn the_present_is_caught_up_with_at_once_and_never_gone_back_to() {
+        let (clock, start) = (StampClock::default(), Instant::now());
+        assert_eq!(clock.stamp(start, UnixMillis(5000), UnixMillis(4000)), UnixMillis(5000));
         let later = start + Duration::from_millis(5);
-        let second = clock.stamp(later, first, Some(UnixMillis(9_000_000)));
-        assert_eq!(second, UnixMillis(1005));
-    }
-
-    #[test]
-    fn after_a_gap_the_median_is_caught_up_with_and_never_gone_back_to() {
-        let clock = StampClock::default();
-        let start = Instant::now();
-        clock.stamp(start, UnixMillis(5000), Some(UnixMillis(4000)));
-        let later = start + CATCH_UP_GAP;
-        assert_eq!(clock.stamp(later, UnixMillis(5000), Some(UnixMillis(9000))), UnixMillis(9000));
+        assert_eq!(clock.stamp(later, UnixMillis(5000), UnixMillis(9000)), UnixMillis(9000));
         let other_leader = UnixMillis(20_000);
-        assert_eq!(clock.stamp(later, other_leader, None), other_leader);
+        assert_eq!(clock.stamp(later, other_leader, UnixMillis(9000)), other_leader);
     }
 
     /// A busy leader stamps several times a millisecond.
@@ -181,10 +152,10 @@ mod tests {
     fn stamps_in_quick_succession_keep_up_with_the_monotonic_clock() {
         let clock = StampClock::default();
         let start = Instant::now();
-        let mut stamp = clock.stamp(start, UnixMillis(0), Some(UnixMillis(1000)));
+        let mut stamp = clock.stamp(start, UnixMillis(0), UnixMillis(1000));
         for step in 1..=10_000_u32 {
             let now = start + Duration::from_micros(300) * step;
-            let next = clock.stamp(now, stamp, Some(UnixMillis(0)));
+            let next = clock.stamp(now, stamp, UnixMillis(0));
             assert!(next >= stamp);
             stamp = next;
         }
@@ -201,7 +172,7 @@ mod tests {
             let mut applied = UnixMillis(AHEAD);
             let mut stamp_at = |ms: u64| {
                 let now = start + Duration::from_millis(ms);
-                let next = clock.stamp(now, applied, Some(UnixMillis(ms)));
+                let next = clock.stamp(now, applied, UnixMillis(ms));
                 assert!(next >= applied, "it goes back");
                 applied = next;
                 next.0
@@ -219,25 +190,13 @@ mod tests {
     }
 
     #[test]
-    fn what_a_gap_owes_is_caught_up_once_there_is_a_median() {
-        let clock = StampClock::default();
-        let start = Instant::now();
-        assert_eq!(clock.stamp(start, UnixMillis(5000), None), UnixMillis(5000));
-        let soon = start + Duration::from_millis(10);
-        assert_eq!(clock.peek(soon, UnixMillis(5000), Some(UnixMillis(9000))), UnixMillis(9000));
-        assert_eq!(clock.stamp(soon, UnixMillis(5000), Some(UnixMillis(9000))), UnixMillis(9000));
-        let wild = Some(UnixMillis(90_000));
-        assert_eq!(clock.stamp(soon, UnixMillis(9000), wild), UnixMillis(9000));
-    }
-
-    #[test]
     fn a_look_moves_no_stamp() {
         let clock = StampClock::default();
         let start = Instant::now();
-        clock.stamp(start, UnixMillis(0), Some(UnixMillis(1000)));
-        let later = start + CATCH_UP_GAP;
-        assert_eq!(clock.peek(later, UnixMillis(1000), Some(UnixMillis(7000))), UnixMillis(7000));
-        assert_eq!(clock.stamp(later, UnixMillis(1000), None), UnixMillis(3000));
+        clock.stamp(start, UnixMillis(0), UnixMillis(1000));
+        let later = start + Duration::from_secs(2);
+        assert_eq!(clock.peek(later, UnixMillis(1000), UnixMillis(7000)), UnixMillis(7000));
+        assert_eq!(clock.stamp(later, UnixMillis(1000), UnixMillis(1000)), UnixMillis(3000));
     }
 
     #[test]

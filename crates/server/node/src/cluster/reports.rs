@@ -17,12 +17,13 @@ use std::{
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use parking_lot::RwLock;
 use strongroom_base::{BarrierEpoch, Incarnation, LogIndex, NodeId, Term, UnixMillis};
+use strongroom_model::TOLERATED_LEAD_MS;
 use strongroom_raft::{PeerChannel, PeerPool};
 use strongroom_wire::peer::{self, node_client::NodeClient};
 
 use crate::{
     clock::WallClock,
-    cluster::{clock, peers, round_trips::RoundTrips},
+    cluster::{peers, round_trips::RoundTrips, time::whole_ms},
     config::Config,
     secrets::lifecycle::NodePhase,
 };
@@ -41,8 +42,10 @@ pub struct MemberReport {
     pub phase: NodePhase,
     /// Identifies the member's data directory.
     pub incarnation: Incarnation,
-    /// The member's wall clock at the time of the report, accurate to half a round trip.
-    pub(crate) clock: UnixMillis,
+    /// The member's times at the moment of the report, accurate to half a round trip.
+    times: MemberTimes,
+    /// This node's wall clock when the report arrived.
+    own_clock: UnixMillis,
     /// The member's clock minus this node's clock.
     pub clock_offset_ms: i64,
     /// The name in the member's configuration.
@@ -80,6 +83,17 @@ pub struct MemberReport {
     pub round_trips: RoundTrips,
     /// When the report arrived.
     pub received_at: Instant,
+}
+
+/// What a member has told about the time.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct MemberTimes {
+    /// The member's wall clock.
+    pub(super) clock: UnixMillis,
+    /// The time that the member believes, once it knows for how long it was off.
+    pub(super) believed: Option<UnixMillis>,
+    /// The time that was confirmed at the member.
+    pub(super) confirmed: Option<UnixMillis>,
 }
 
 impl MemberReport {
@@ -230,21 +244,23 @@ impl MemberReports {
             .unwrap_or_default()
     }
 
-    /// Returns the wall clocks of this node and the members that reported recently. They are
-    /// independent: if this node's clock jumps, the others don't.
-    fn clocks(&self) -> Vec<UnixMillis> {
-        let others = self.fresh().into_iter().map(|(_, report)| {
-            let since = u64::try_from(report.received_at.elapsed().as_millis()).unwrap_or(u64::MAX);
-            report.clock.plus_ms(since)
+    /// Returns the present times of the members that reported recently. `own_clock` is this node's
+    /// wall clock.
+    pub(super) fn clocks(&self, own_clock: UnixMillis) -> Vec<MemberTimes> {
+        let newest = self.newest_by_member.read();
+        let advanced = newest.values().filter(|report| report.is_fresh()).filter_map(|report| {
+            let age_ms = whole_ms(report.received_at.elapsed());
+            // The monotonic clock stands still while a machine is suspended. So after a leap of
+            // the wall clock, nobody knows how old the report is.
+            let has_leapt = own_clock > report.own_clock.plus_ms(age_ms + TOLERATED_LEAD_MS);
+            let MemberTimes { clock, believed, confirmed } = report.times;
+            (!has_leapt).then(|| MemberTimes {
+                clock: clock.plus_ms(age_ms),
+                believed: believed.map(|time| time.plus_ms(age_ms)),
+                confirmed: confirmed.map(|time| time.plus_ms(age_ms)),
+            })
         });
-        others.chain([self.clock.now()]).collect()
-    }
-
-    /// Returns the median of the wall clocks in a cluster of `members` members, if a majority
-    /// reported recently.
-    #[must_use]
-    pub fn median_clock(&self, members: usize) -> Option<UnixMillis> {
-        clock::median_clock(&mut self.clocks(), members)
+        advanced.collect()
     }
 
     /// Whether so many members' disks are below their reserve that no majority would be left once
@@ -296,7 +312,13 @@ impl MemberReports {
             phase: NodePhase::from_number(response.state),
             incarnation: Incarnation::from_slice(&response.incarnation)
                 .map_err(|error| tonic::Status::internal(error.to_string()))?,
-            clock: UnixMillis(response.clock_ms).min(UnixMillis::MAX),
+            times: MemberTimes {
+                clock: UnixMillis(response.clock_ms).min(UnixMillis::MAX),
+                believed: response.believed_time_ms.map(UnixMillis),
+                confirmed: response.confirmed_time_ms.map(UnixMillis),
+            },
+            // The earlier of the two, in case the machine was suspended during the request.
+            own_clock: back.min(sent.plus_ms(whole_ms(began.elapsed()))),
             clock_offset_ms: i64::try_from(i128::from(response.clock_ms) - i128::from(middle))
                 .unwrap_or(i64::MAX),
             name: response.name,

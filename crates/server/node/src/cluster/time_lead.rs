@@ -9,8 +9,6 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use crate::cluster::clock::TOLERATED_LEAD_MS;
-
 /// Cluster time is reported as ahead if it leads the clocks by more than this. Well-maintained
 /// clocks differ by less.
 pub const REPORTED_LEAD_MS: u64 = 60_000;
@@ -30,12 +28,5 @@ impl ClusterTimeLead {
     #[must_use]
     pub fn ms(&self) -> u64 {
         self.0.load(Relaxed)
-    }
-
-    /// Returns the part of the lead, in milliseconds, that cluster time will lose by running at
-    /// half speed.
-    #[must_use]
-    pub(crate) fn excess_ms(&self) -> u64 {
-        self.ms().saturating_sub(TOLERATED_LEAD_MS)
     }
 }

@@ -25,6 +25,7 @@ use crate::{
         clock::StampClock,
         quorum::{QuorumComparer, StateComparison},
         reports::MemberReports,
+        time::MembersTime,
     },
     commit::denials::RateLimit,
     entropy,
@@ -83,8 +84,10 @@ pub struct BatchAdmission {
     /// Compares this node's state hash with the other voters', to confirm verdicts while its
     /// verification is incomplete.
     quorum: QuorumComparer,
-    /// The other members' status reports, whose clocks the leader uses to stamp Raft entries.
+    /// The other members' status reports.
     pub(super) reports: Arc<MemberReports>,
+    /// The time with which the leader stamps Raft entries.
+    time: Arc<MembersTime>,
     /// The metrics in which the leader records commit latency and refusals by the rate limit.
     metrics: Arc<NodeMetrics>,
     /// Verifies that a batch was signed by an unsealed member.
@@ -102,6 +105,7 @@ impl BatchAdmission {
         state: StateDb,
         lifecycle: Arc<SealLifecycle>,
         reports: Arc<MemberReports>,
+        time: Arc<MembersTime>,
         metrics: Arc<NodeMetrics>,
         signatures: Arc<BatchSignatures>,
     ) -> Self {
@@ -111,6 +115,7 @@ impl BatchAdmission {
             lifecycle,
             quorum,
             reports,
+            time,
             metrics,
             signatures,
             stamps: StampClock::default(),
@@ -186,8 +191,14 @@ impl BatchAdmission {
     /// get. Reads of metadata use it, because they append no entry.
     pub fn cluster_time(&self) -> UnixMillis {
         let applied = strongroom_state::cluster_time(&self.state.latest()).unwrap_or_default();
-        let median = self.reports.median_clock(self.raft.status().members.len());
-        self.stamps.peek(Instant::now(), applied, median).max(applied)
+        self.stamps.peek(Instant::now(), applied, self.present(applied)).max(applied)
+    }
+
+    /// Returns the time that stamps follow. Until a new cluster has heard a majority's clocks, it
+    /// has none, and must not take this node's.
+    fn present(&self, applied: UnixMillis) -> UnixMillis {
+        let time = self.time.read();
+        if applied.0 == 0 { time.median.unwrap_or_default() } else { time.present }
     }
 
     /// Decides whether the leader may propose a batch. If unsealed it needs a valid signature; if
@@ -244,12 +255,9 @@ impl BatchAdmission {
 
     /// Stamps a command with cluster time, proposes it to Raft, and waits until it is applied.
     async fn propose(&self, body: store::command::Body, signature: Vec<u8>) -> AdmissionOutcome {
-        let status = self.raft.status();
-        let members = status.members.len();
         let applied = strongroom_state::cluster_time(&self.state.latest());
         let Ok(applied) = applied else { return AdmissionOutcome::NoQuorum };
-        let median = self.reports.median_clock(members);
-        let stamp = self.stamps.stamp(Instant::now(), applied, median);
+        let stamp = self.stamps.stamp(Instant::now(), applied, self.present(applied));
         let body = Some(body);
         let (format, stamp_ms) = (COMMAND_FORMAT, stamp.0);
         let command = store::Command { format, stamp_ms, body, signature };

@@ -167,8 +167,7 @@ impl<'a> AttemptContext<'a> {
             cluster_revision: self.secrets.cluster_revision,
             keyring_revision: self.secrets.keyring_revision(),
             cluster_time: self.cluster_time,
-            ahead_ms: self.core.cluster.time_lead.excess_ms(),
-            node_time: self.core.clock.now(),
+            clocks: self.core.cluster.time.read().for_decision(self.cluster_time),
         }
     }
 }
@@ -255,6 +254,7 @@ where
     T: Future<Output = Result<(AttemptContext<'a>, AttemptOutcome), Status>> + Send,
 {
     require_serving_member(core)?;
+    wait_for_other_clocks(core, caller).await?;
     if matches!(effect, RequestEffect::Use | RequestEffect::Create) {
         require_disk_space(core)?;
     }
@@ -368,7 +368,20 @@ where
 async fn current_time(core: &NodeCore, caller: &UnverifiedCaller) -> Result<UnixMillis, Status> {
     let now = read_index_time(core, caller).await?;
     // A cluster time that lags behind the clocks must not shorten a period.
-    Ok(now.max(core.cluster.median_clock().unwrap_or_default()).max(UnixMillis(1)))
+    Ok(now.max(core.cluster.time.present()).max(UnixMillis(1)))
+}
+
+/// Waits until the other members have told whether a leap of this node's clock is true, as it is
+/// after a start or after the machine was suspended.
+async fn wait_for_other_clocks(core: &NodeCore, caller: &UnverifiedCaller) -> Result<(), Status> {
+    // A sealed node refuses the request anyway.
+    while core.cluster.time.read().awaits_other_clocks() && core.lifecycle.phase().has_secrets() {
+        if Instant::now() >= caller.deadline().0 {
+            return Err(errors::no_quorum());
+        }
+        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+    }
+    Ok(())
 }
 
 /// Returns the error for a request that has used up its decisions. `unreadable` is set if the last
@@ -453,6 +466,7 @@ async fn read_with_retry<G: Future<Output = Result<ReadAttemptOutcome, Status>> 
     // A node without a cluster would wait for the ReadIndex in vain.
     core.lifecycle.serving_secrets().map_err(|phase| errors::sealed(phase.name()))?;
     require_serving_member(core)?;
+    wait_for_other_clocks(core, caller).await?;
     let stamp = read_index_time(core, caller).await?;
     let mut unreadable = None;
     for _ in 0..strongroom_base::limits::DECISIONS_MAX {
@@ -635,7 +649,7 @@ fn nothing_released_error(lifecycle: &SealLifecycle) -> Status {
 async fn read_index_time(core: &NodeCore, caller: &UnverifiedCaller) -> Result<UnixMillis, Status> {
     let point =
         core.replica.reads.wait(caller.deadline().0).await.map_err(|_| errors::no_quorum())?;
-    let present = core.cluster.median_clock().unwrap_or_else(|| core.clock.now());
+    let present = core.cluster.time.present();
     Ok(clock::plausible_read_time(point.stamp, core.replica.cluster_time(), present))
 }
 

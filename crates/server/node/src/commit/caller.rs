@@ -19,7 +19,7 @@ use strongroom_crypto::{AccessKey, TokenSecret};
 use strongroom_model::{AccessKeyProof, CallDetails, IamCall, WebIdentity};
 use strongroom_net::{CertificateRole, ConnectInfo, PeerIdentity};
 use strongroom_server_common::metadata::{FORWARDED_FOR, FORWARDED_IDENTITY};
-use strongroom_wire::AuditedRequest;
+use strongroom_wire::{AuditedRequest, caller_clock::CallerClock};
 use tonic::{
     Request, Status,
     metadata::{Ascii, MetadataMap, MetadataValue},
@@ -102,6 +102,8 @@ pub struct UnverifiedCaller {
     pub(crate) details: CallDetails,
     /// The AWS IAM request that this call was translated from.
     pub(crate) iam_call: Option<Arc<IamCall>>,
+    /// The caller's own clock, if it has told it.
+    pub clock: Option<CallerClock>,
     /// Whether the request's last decision found nothing to change.
     pub(super) is_unchanged: AtomicBool,
 }
@@ -170,6 +172,7 @@ impl UnverifiedCaller {
             is_forwarded,
             details,
             iam_call,
+            clock: CallerClock::of(request.metadata()),
             is_unchanged: AtomicBool::new(false),
         })
     }
@@ -206,6 +209,7 @@ impl UnverifiedCaller {
             is_forwarded: self.is_forwarded,
             details: self.details.clone(),
             iam_call: self.iam_call.clone(),
+            clock: self.clock.clone(),
             is_unchanged: AtomicBool::new(false),
         }
     }

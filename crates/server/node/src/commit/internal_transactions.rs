@@ -44,6 +44,8 @@ pub fn decide_on<R>(
     decide: impl FnOnce(&DecisionContext<'_>) -> R,
 ) -> R {
     let view = RowView::new(&core.replica.state, &core.replica.rows, secrets.row_cipher());
+    // Use the leader's stamp clock: no entry that it proposes from now on has an earlier stamp.
+    let cluster_time = core.commit.admission.cluster_time();
     decide(&DecisionContext {
         applied: core.cluster.raft.applied(),
         rows: &view,
@@ -51,10 +53,8 @@ pub fn decide_on<R>(
         cluster: &secrets.cluster,
         cluster_revision: secrets.cluster_revision,
         keyring_revision: secrets.keyring_revision(),
-        // Use the leader's stamp clock: no entry that it proposes from now on has an earlier stamp.
-        cluster_time: core.commit.admission.cluster_time(),
-        ahead_ms: core.cluster.time_lead.excess_ms(),
-        node_time: core.clock.now(),
+        cluster_time,
+        clocks: core.cluster.time.read().for_decision(cluster_time),
     })
 }
 

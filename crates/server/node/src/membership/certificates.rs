@@ -9,11 +9,11 @@ mod renewal;
 
 use std::{
     collections::BTreeMap,
-    time::{Duration, Instant},
+    time::{Duration, Instant, UNIX_EPOCH},
 };
 
 use parking_lot::Mutex;
-use strongroom_base::{NodeId, limits};
+use strongroom_base::{NodeId, UnixMillis, limits};
 use strongroom_model::{
     self as model, Decision, DecisionContext, DecisionOutcome, NodeCertificateRequest, ReadError,
 };
@@ -22,7 +22,10 @@ use strongroom_operations::Reason;
 use strongroom_state::TransactionVerdict;
 use tonic::Status;
 
-pub use self::{reissue::distrusting_member, renewal::missing_host};
+pub use self::{
+    reissue::distrusting_member,
+    renewal::{future_start, missing_host},
+};
 pub use self::{
     reissue::{reissue_all, require_trust},
     renewal::{renew_now, renew_periodically},
@@ -150,7 +153,7 @@ fn decide_and_sign(
         {
             Err(Status::aborted(format!("node {member} does not trust the cluster's CA yet")))
         }
-        Ok(ca) => sign_node_certificate(core, &ca, node, request),
+        Ok(ca) => sign_node_certificate(core, ctx, &ca, node, request),
         Err(refusal) => Err(errors::refused(&refusal)),
     };
     Ok((signed.is_ok().then_some(decision), signed))
@@ -159,6 +162,7 @@ fn decide_and_sign(
 /// Issues a node's TLS certificate in PEM with the cluster's own CA.
 fn sign_node_certificate(
     core: &NodeCore,
+    ctx: &DecisionContext<'_>,
     ca: &model::CertificateAuthority,
     node: NodeId,
     request: &SigningRequest,
@@ -166,8 +170,24 @@ fn sign_node_certificate(
     let ca =
         ClusterCa::open(&ca.certificate, ca.private_key.expose()).map_err(unusable_ca_error)?;
     let identity = PeerIdentity::node(core.config.cluster.id, node);
-    let validity = ValidityPeriod::days(core.clock.system_time(), ValidityPeriod::LEAF_DAYS);
+    let median = ctx.clocks.median.ok_or_else(errors::no_quorum)?;
+    if ctx.clocks.is_leap_pending {
+        return Err(errors::refused(&model::Refusal::ClockLeap { median }));
+    }
+    let validity = validity_by_both(ctx.cluster_time, median);
     ca.issue(request, &identity, validity).map_err(|error| errors::internal(&error))
+}
+
+/// Returns a validity that is right whether cluster time or the members' clocks are.
+fn validity_by_both(cluster_time: UnixMillis, median: UnixMillis) -> ValidityPeriod {
+    let starting_at = |time: UnixMillis| {
+        ValidityPeriod::days(UNIX_EPOCH + Duration::from_millis(time.0), ValidityPeriod::LEAF_DAYS)
+    };
+    ValidityPeriod {
+        // X.509 has no date before 1970.
+        not_before: starting_at(cluster_time.min(median)).not_before.max(UNIX_EPOCH),
+        not_after: starting_at(cluster_time.max(median)).not_after,
+    }
 }
 
 /// Returns the gRPC status for a cluster CA whose stored certificate or key can't be used.
@@ -179,6 +199,17 @@ fn unusable_ca_error(error: AuthorityError) -> Status {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_certificate_is_valid_by_cluster_time_and_by_the_clocks() {
+        let day = |number: u64| UnixMillis(number * 86_400_000);
+        let date = |number| UNIX_EPOCH + Duration::from_millis(day(number).0);
+        for (cluster_time, median) in [(20_000, 20_365), (20_365, 20_000)] {
+            let expected = ValidityPeriod { not_before: date(19_999), not_after: date(20_762) };
+            assert_eq!(validity_by_both(day(cluster_time), day(median)), expected);
+        }
+        assert_eq!(validity_by_both(day(20_000), day(0)).not_before, UNIX_EPOCH);
+    }
 
     #[test]
     fn a_member_gets_one_certificate_a_minute() {

@@ -110,7 +110,7 @@ fn inspect_locations(core: &NodeCore) -> (LocationAccess, bool) {
 fn inspect_machine(core: &NodeCore, are_backups_with_data: bool) -> Setup {
     let (config, risks) = (&core.config, risks(core, are_backups_with_data));
     let [_, state_bytes, _] = core.monitoring.sample().bytes;
-    let boot_id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id");
+
     let credentials = core.cluster.certificates.current();
     let issuer = strongroom_net::issuer_id(credentials.certificate());
     let room_bytes = core.replica.disk.free_bytes().saturating_add(state_bytes);
@@ -119,7 +119,7 @@ fn inspect_machine(core: &NodeCore, are_backups_with_data: bool) -> Setup {
         risks,
         room_bytes,
         is_short_of_room: core.replica.disk.spare_bytes() < room_bytes / 4,
-        machine: boot_id.unwrap_or_default(),
+        machine: strongroom_wire::caller_clock::machine_id().unwrap_or_default(),
         issuer: issuer.map(|id| id.to_string()).unwrap_or_default(),
         trusted: credentials.ca_ids().iter().map(ToString::to_string).collect(),
     }

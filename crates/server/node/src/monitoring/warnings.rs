@@ -66,6 +66,8 @@ kinds! {
     BackupsNotDeleted = "backups_not_deleted",
     /// No key can be created, because nobody has decided to run without backups.
     BackupsRequired = "backups_required",
+    /// This node's certificate is not valid yet.
+    CertificateEarly = "certificate_early",
     /// This node's own certificate, or a CA that it trusts, is about to expire.
     CertificateExpiry = "certificate_expiry",
     /// New certificate files can't be used.
@@ -79,6 +81,8 @@ kinds! {
     /// Somebody's changes are only counted in the journal of changes, or the journal can't be
     /// pruned.
     ChangeJournal = "change_journal",
+    /// The members' clocks have leapt, and cluster time does not follow them yet.
+    ClockLeap = "clock_leap",
     /// An upgrade is halted, or a step of its migration fails.
     ClusterVersion = "cluster_version",
     /// The audit log will fill the disk.

@@ -182,7 +182,7 @@ pub async fn verify_share(
                 .map_err(|error| errors::internal(&error))?;
             refusal = config.check_share_text(text).err();
             refusal.map_or(Ok(()), |_| Err(Status::invalid_argument("the share is refused")))?;
-            seal.record_shares_verified(&[index], core.clock.now());
+            seal.record_shares_verified(&[index], core.cluster.time.present());
             holder_files::record(core, seal, index, &known);
             holder = holder_statuses(seal).into_iter().nth(usize::from(index) - 1);
             Ok(())
@@ -252,7 +252,7 @@ pub fn warnings(core: &NodeCore) -> Vec<(Kind, String)> {
         return Vec::new();
     };
     let (mut warnings, proved) =
-        (Vec::new(), seal.count_recently_verified_shares(core.clock.now()));
+        (Vec::new(), seal.count_recently_verified_shares(core.cluster.time.present()));
     if proved < seal.threshold.into() && revisions.unseal_mark != Revision::ABSENT {
         let message = format!(
             "{proved} shares were proved within a year, but {} are needed: each holder runs `strongroom share verify`",

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use strongroom_audit::{AuditFact, FactName, Operation};
 use strongroom_barrier::{self as barrier, Share, UnsealProgress, UnsealStep};
 use strongroom_base::{Incarnation, NodeId, limits};
-use strongroom_model::facts;
+use strongroom_model::{Refusal, facts};
 use strongroom_operations::Reason;
 use strongroom_store_proto::store::{PinnedMember, WindowRecord};
 use strongroom_wire::v1;
@@ -361,7 +361,7 @@ async fn commit_handover(
 ) -> Result<(), Status> {
     let records = records::read_plain_records(&core.replica.state)
         .map_err(|error| errors::internal(&error))?;
-    let (config, now) = (pending.shares.config(), core.clock.now());
+    let (config, now) = (pending.shares.config(), core.cluster.time.present());
     // The root key comes from the shares, not from this node's memory.
     let opened = barrier::unseal(shares, config, records.revisions.keyring, &records.keyring)
         .map_err(|_| handover_not_found())?;
@@ -386,6 +386,10 @@ async fn commit_handover(
             (Operation::AddUnsealer, Some(&**name))
         }
         HandoverPurpose::Window(agreed) => {
+            let time = core.cluster.time.read();
+            if let Some(median) = time.median.filter(|_| time.is_leap_pending) {
+                return Err(errors::refused(&Refusal::ClockLeap { median }));
+            }
             let (ends_ms, mut members) = (now.0 + agreed.ends_ms, presence::unsealed_members(core));
             members.retain(|member| agreed.members.contains(member));
             facts.push(AuditFact::Number(FactName::ExpiresMs, ends_ms));

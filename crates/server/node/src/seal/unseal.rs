@@ -158,7 +158,7 @@ async fn commit_unseal_record(core: &NodeCore) -> Result<bool, RecordsError> {
     }
     let method = core.lifecycle.last_unseal_method().filter(|_| may_stay_unsealed(core, &records));
     let Some(method) = method else { return Ok(false) };
-    let next = seal_config_after_unseal(&records, &method, core.clock.now());
+    let next = seal_config_after_unseal(&records, &method, core.cluster.time.present());
     let unsealed_by = match method {
         UnsealMethod::Shares(_) => None,
         UnsealMethod::Init(_) | UnsealMethod::Unsealer(_) => {
@@ -182,7 +182,7 @@ async fn commit_unseal_record(core: &NodeCore) -> Result<bool, RecordsError> {
 /// Returns whether the cluster's marks let this node keep its secrets, and otherwise seals it.
 fn may_stay_unsealed(core: &NodeCore, records: &PlainRecords) -> bool {
     let Some(method) = core.lifecycle.last_unseal_method() else { return false };
-    let next = seal_config_after_unseal(records, &method, core.clock.now());
+    let next = seal_config_after_unseal(records, &method, core.cluster.time.present());
     let key_obtained_ms = core.seal.opened_ms.load(Ordering::Acquire);
     let is_marked = next.is_unattended_unseal_blocked(&records.cluster)
         || records.seal.all_sealed_at().is_some_and(|at| at.0 > key_obtained_ms);

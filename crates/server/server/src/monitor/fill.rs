@@ -262,7 +262,7 @@ fn update_environment_gauges(core: &NodeCore, raft: &RaftStatus, gauges: &Scrape
             .filter(|report| report.is_fresh())
             .map(|r| -r.clock_offset_ms)
     });
-    let median = core.cluster.reports.median_clock(raft.members.len());
+    let median = core.cluster.median_clock();
     let median = median.map(|median| saturating_i64(core.clock.now().0) - saturating_i64(median.0));
     gauges.clock_offset.reset();
     for (to, offset_ms) in [("leader", leader), ("median", median)] {

@@ -31,8 +31,6 @@ impl Site {
         self.set_ahead(seconds);
         let clock_ms = self.call(NodeStatusRequest {}).await.unwrap().clock_ms;
         let has_followed = || async {
-            // A leader catches up with the clocks only after a pause without commits.
-            tokio::time::sleep(Duration::from_millis(2100)).await;
             self.call(CreateKeyRequest::default()).await.unwrap();
             let status = self.call(NodeStatusRequest {}).await.unwrap();
             anyhow::ensure!(status.cluster_time_ms >= clock_ms, "{}", status.cluster_time_ms);

@@ -111,6 +111,7 @@ mod long_time {
             shell.expect_output("token create --user job --role user --duration 1h", 0, "");
             let before = files_under(&place).unwrap();
             clock.set(step * STEP_SECONDS).unwrap();
+            cluster.accept_time().await.unwrap();
             let backed_up =
                 wait::until("a backup is made, and the certificate lasts", PATIENCE, || async {
                     ensure!(

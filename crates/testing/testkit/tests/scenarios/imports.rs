@@ -188,6 +188,7 @@ mod extended {
         tokio::time::sleep(Duration::from_secs(5)).await;
         assert_eq!(user.decrypt(&blob, &[]).await.unwrap(), b"old");
         clocks.iter().for_each(|clock| clock.set(2 * DAY_SECONDS).unwrap());
+        cluster.accept_time().await.unwrap();
         wait::until("the material ends", PATIENCE, || async {
             let state = administrator.key_state(&key_id).await?;
             anyhow::ensure!(state == KeyState::PendingImport, "{state:?}");

@@ -43,8 +43,8 @@ impl TestClock {
         Cluster::builder(name).in_process(self.clone())
     }
 
-    /// Puts the clock this many seconds ahead of the correct time. Cluster time follows once the node
-    /// has committed nothing for two seconds.
+    /// Puts the clock this many seconds ahead of the correct time. The node believes any leap, as
+    /// `strongroom dev` does.
     pub(crate) fn set_ahead(&self, seconds: u64) {
         self.ahead_seconds.store(seconds, Ordering::Relaxed);
     }
@@ -62,7 +62,7 @@ impl InProcessServer for TestClock {
         })?;
         log_to(File::create(log)?);
         let clock = self.clone();
-        let clock = WallClock::new(move || clock.now());
+        let clock = WallClock::new(move || clock.now()).trusted();
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .thread_name(THREAD_NAME)
             .enable_all()

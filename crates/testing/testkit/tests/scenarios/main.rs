@@ -120,6 +120,7 @@ mod long_tampering {
 mod long_time {
     mod clock_ahead;
     mod scheduled_work;
+    mod wrong_clocks;
 }
 
 mod long_upgrade {

@@ -66,7 +66,7 @@ fn empty_identity_provider(ctx: &DecisionContext<'_>, issuer: &str) -> IdentityP
         audiences: BTreeSet::new(),
         keys: String::new(),
         ca: String::new(),
-        created: ctx.node_time,
+        created: ctx.clocks.present,
         tags: BTreeMap::new(),
         thumbprints: Vec::new(),
         stored_extended_names: true,

@@ -86,7 +86,7 @@ fn decide_policy_creation(
     or_refuse!(reader, event, require_approval(&mut reader, caller, request)?);
 
     let row = name.row_id(ctx);
-    let now = ctx.node_time;
+    let now = ctx.clocks.present;
     reader.expect_absent(RowTable::PolicyDetails, row);
     let mut writer = reader.finish_reading(proof);
     if operation == Operation::CreatePolicy {
@@ -186,7 +186,7 @@ pub fn put_policy(
             or_refuse!(reader, event, deletion);
             edit.remove_version(oldest);
         }
-        let number = edit.add_version(parsed_policy, ctx.node_time);
+        let number = edit.add_version(parsed_policy, ctx.clocks.present);
         edit.make_default(number, parsed_policy.clone());
     }
     let request = ChangeRequest::new(OPERATION)

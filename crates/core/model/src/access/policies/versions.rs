@@ -178,7 +178,7 @@ impl PolicyEdit {
                     text,
                     document,
                     created: *created,
-                    updated: ctx.node_time,
+                    updated: ctx.clocks.present,
                 },
             );
         }
@@ -195,7 +195,7 @@ impl PolicyEdit {
 pub struct CreatedPolicyVersion {
     /// The number assigned to the new version. A policy's version numbers are never reused.
     pub number: u64,
-    /// When the version was created, by the deciding node's clock.
+    /// When the version was created.
     pub created: UnixMillis,
     /// Warnings about likely mistakes in the document.
     pub advice: Vec<String>,
@@ -220,7 +220,7 @@ pub fn create_policy_version(
     if edit.version_to_evict().is_some() {
         return Ok(reader.refuse(event, Refusal::LimitExceeded(QuotaKind::PolicyVersions)));
     }
-    let created = ctx.node_time;
+    let created = ctx.clocks.present;
     let number = edit.add_version(parsed_policy, created);
     if as_default {
         edit.make_default(number, parsed_policy.clone());

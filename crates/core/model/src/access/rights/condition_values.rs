@@ -142,10 +142,10 @@ impl RequestConditionValues<'_, '_, '_> {
     }
 }
 
-/// Returns the cluster time, and limits how long the decision stays admissible, so that it is made
+/// Returns the time for conditions, and limits how long the decision stays admissible, so that it is made
 /// again if it is not admitted soon.
 fn read_current_time(reader: &mut DecisionReader<'_>) -> UnixMillis {
-    let now = reader.ctx.cluster_time;
+    let now = reader.ctx.latest_time();
     reader.valid_until(now.plus_ms(CURRENT_TIME_VALIDITY_MS));
     now
 }

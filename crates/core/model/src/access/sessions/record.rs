@@ -164,7 +164,7 @@ pub(crate) fn authenticate_session(
     if !key.matches_secret(&record.secret) {
         return Ok(Err(AuthenticationFailure::WrongSecret));
     }
-    if ctx.cluster_time > record.expires {
+    if ctx.latest_time() > record.expires {
         return Ok(Err(AuthenticationFailure::Expired));
     }
     if record.session.policy.is_some()

@@ -72,7 +72,8 @@ pub fn get_session_token(
     let checked = require_no_denial(&mut reader, caller, OPERATION.into(), AccessTarget::Account)?;
     let proof = or_refuse!(reader, event, checked);
     let mut key = AccessKey::generate_for_session(&mut entropy);
-    let (issued, expires) = (ctx.cluster_time, expiry_after(ctx, request.duration_seconds.into()));
+    let issued = ctx.cluster_time;
+    let expires = or_refuse!(reader, event, expiry_after(ctx, request.duration_seconds.into()));
     let record = store::SessionRecord {
         access_key_id: key.id.to_string(),
         secret: key.secret.expose().as_bytes().to_vec(),

@@ -308,7 +308,7 @@ fn unwrap_imported_material(
     key: &Key,
     request: &ImportKeyMaterial,
 ) -> Result<Result<(RowId, KeyMaterial), Refusal>, ReadError> {
-    let now = reader.ctx.cluster_time;
+    let now = reader.ctx.latest_time();
     let token = ImportToken::decode(reader.ctx.index, &request.import_token);
     let Some(token) = token.filter(|token| token.key == key.id) else {
         return Ok(Err(Refusal::InvalidImportToken));

@@ -12,7 +12,7 @@ use crate::{
         AuthenticatedCaller,
         rights::{AccessRequest, RequestDetail},
     },
-    decision::{DecisionOutcome, DecisionReader},
+    decision::{DecisionOutcome, DecisionReader, or_refuse},
     decision_context::DecisionContext,
     errors::{FieldProblem, Refusal},
     events::{EventDraft, facts},
@@ -166,8 +166,9 @@ pub fn get_parameters_for_import(
         evicted_rows.push(oldest);
     }
     let id = fresh_id(entropy);
-    let (row, valid_to) =
-        (RowId::import(&id), ctx.cluster_time.plus_ms(limits::IMPORT_PARAMETERS_MS));
+    let row = RowId::import(&id);
+    let valid_to =
+        or_refuse!(reader, event, ctx.period_start()).plus_ms(limits::IMPORT_PARAMETERS_MS);
     reader.expect_absent(RowTable::ImportParameters, row);
     imports.pending.push(PendingImport { row, valid_to });
     let change = ImportChange::prepare(&mut reader, &key, imports)?;

@@ -212,10 +212,10 @@ pub fn sign_ssh_certificate(
     let event = event.parameter("ttl_seconds", &request.lifetime_seconds.to_string());
     let mut reader = DecisionReader::for_caller(ctx, caller);
     let (ca, proof) = or_refuse!(reader, event, request.find_ca_key(&mut reader, caller)?);
-    // SSH servers compare the validity with their own clocks, so subtract however far cluster time
-    // is ahead of real clocks.
-    reader.valid_until(ctx.cluster_time.plus_ms(ADMISSION_WINDOW_MS));
-    let now = ctx.cluster_time.0.saturating_sub(ctx.ahead_ms) / 1000;
+    let start = or_refuse!(reader, event, ctx.period_start());
+    reader.valid_until(start.plus_ms(ADMISSION_WINDOW_MS));
+    // SSH servers compare the validity with their own clocks.
+    let now = ctx.clocks.time_on_clocks(start, start).0 / 1000;
     let valid = now.saturating_sub(CLOCK_SKEW_SECONDS)..now + u64::from(request.lifetime_seconds);
     // The serial number is never 0, because revocation lists can't name that.
     let (serial, nonce) = (

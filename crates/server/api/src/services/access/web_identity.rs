@@ -100,7 +100,12 @@ impl AccessService {
             _ => status,
         })?;
         let SignInApplicant { subject, provider, .. } = applicant;
-        Ok(v1::AssumeRoleResponse { subject, audience, provider, ..session_response(session) })
+        Ok(v1::AssumeRoleResponse {
+            subject,
+            audience,
+            provider,
+            ..session_response(&self.core, session)
+        })
     }
 }
 

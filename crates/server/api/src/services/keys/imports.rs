@@ -62,7 +62,7 @@ impl KeysService {
             key_id: new.arn,
             import_token: new.token,
             public_key: new.public_key,
-            parameters_valid_to_ms: new.valid_to.0,
+            parameters_valid_to_ms: self.core.cluster.time.shown_expiry(new.valid_to).0,
         })
     }
 

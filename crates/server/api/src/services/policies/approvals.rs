@@ -42,7 +42,10 @@ impl PoliciesService {
         Ok(v1::ListPendingChangesResponse {
             required: rule.is_some(),
             valid_hours: rule.map_or(0, |rule| rule.valid_hours),
-            changes: changes.into_iter().map(pending_change_message).collect(),
+            changes: changes
+                .into_iter()
+                .map(|(id, change)| pending_change_message(&self.core, id, change))
+                .collect(),
         })
     }
 
@@ -76,7 +79,11 @@ impl PoliciesService {
 }
 
 /// Converts a change that needs another administrator's approval to the gRPC message.
-fn pending_change_message((id, change): (ChangeId, PendingChange)) -> v1::PendingChange {
+fn pending_change_message(
+    core: &strongroom_node::core::NodeCore,
+    id: ChangeId,
+    change: PendingChange,
+) -> v1::PendingChange {
     let part = |(name, value)| v1::ChangePart { name, value };
     v1::PendingChange {
         change_id: id.to_string(),
@@ -84,7 +91,7 @@ fn pending_change_message((id, change): (ChangeId, PendingChange)) -> v1::Pendin
         parts: change.parts.into_iter().map(part).collect(),
         requested_by: change.requester_arn,
         created_ms: change.created.0,
-        expires_ms: change.expires.0,
+        expires_ms: core.cluster.time.shown_expiry(change.expires).0,
         approved_by: change.approver.map(|approver| approver.arn).unwrap_or_default(),
     }
 }

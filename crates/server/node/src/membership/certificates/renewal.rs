@@ -16,7 +16,7 @@ use strongroom_wire::peer;
 use tonic::Code;
 
 use crate::{
-    cluster::{ClusterParts, peers},
+    cluster::{ClusterParts, peers, time::TimeReading},
     core::NodeCore,
     monitoring::warnings::Kind,
 };
@@ -30,8 +30,8 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 /// The maximum size of the private key's file.
 const KEY_BYTES_MAX: usize = 64 * 1024;
 
-/// Renews this node's certificate whenever less than a third of its lifetime is left, or it lacks
-/// the node's host. Never returns.
+/// Renews this node's certificate whenever less than a third of its lifetime is left, it is not
+/// valid yet, or it lacks the node's host. Never returns.
 pub async fn renew_periodically(core: Arc<NodeCore>) {
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
@@ -39,7 +39,8 @@ pub async fn renew_periodically(core: Arc<NodeCore>) {
         // failure.
         let lacks_name = missing_host(&core).or(missing_shared_host(&core)).is_some();
         let has_moved = lacks_name && has_unsealed_member(&core);
-        if !is_renewal_due(&core.cluster, core.clock.now()) && !has_moved {
+        let time = core.cluster.time.read();
+        if time.is_leap_pending || !(is_renewal_due(&core.cluster, time) || has_moved) {
             core.monitoring.warnings.succeeded(Kind::CertificateRenewal);
             continue;
         }
@@ -117,12 +118,21 @@ fn has_unsealed_member(core: &NodeCore) -> bool {
     core.lifecycle.serving_secrets().is_ok() || others.iter().any(|(_, it)| it.can_verify_batches())
 }
 
-/// Whether this node belongs to a cluster, and less than a third of its certificate's lifetime is
-/// left.
-fn is_renewal_due(cluster: &ClusterParts, now: UnixMillis) -> bool {
-    let present = cluster.certificates.current();
-    let (from, to) = (present.not_before().0, present.not_after().0);
-    cluster.raft.is_initialised() && to.saturating_sub(now.0) < to.saturating_sub(from) / 3
+/// Whether this node belongs to a cluster, and its certificate is not valid yet, or has less than a
+/// third of its lifetime left.
+fn is_renewal_due(cluster: &ClusterParts, time: TimeReading) -> bool {
+    let certificate = cluster.certificates.current();
+    let (from, to) = (certificate.not_before(), certificate.not_after());
+    let ends_soon = to.since_ms(time.present) < to.since_ms(from) / 3;
+    cluster.raft.is_initialised() && (ends_soon || from > time.median.unwrap_or(time.own))
+}
+
+/// Returns when this node's certificate becomes valid, if that is still to come by this node's
+/// clock or by the members'.
+pub fn future_start(core: &NodeCore) -> Option<UnixMillis> {
+    let (time, start) =
+        (core.cluster.time.read(), core.cluster.certificates.current().not_before());
+    (start > time.own.min(time.median.unwrap_or(time.own))).then_some(start)
 }
 
 /// Gets a new certificate and installs it. Returns false if the cluster has no CA.
@@ -196,6 +206,7 @@ async fn obtain_certificate(
         }
     }
     match refused {
+        Some(status) if core.cluster.time.read().is_leap_pending => bail!("{}", status.message()),
         // The cluster has no CA.
         Some(status) if status.code() == Code::FailedPrecondition => {
             tracing::debug!(reason = status.message(), "the cluster renews no certificate");

@@ -138,7 +138,7 @@ async fn commit_new_root_key(
         init_token: current.seal.init_token,
         custody,
     };
-    next.record_shares_verified(&Vec::from_iter(1..=scheme.shares()), core.clock.now());
+    next.record_shares_verified(&Vec::from_iter(1..=scheme.shares()), core.cluster.time.present());
     let held = Arc::clone(&secrets);
     let decide = |ctx: &model::DecisionContext<'_>| {
         let wrap = |revision| held.rekeyed_keyring(ctx, rekey, revision);

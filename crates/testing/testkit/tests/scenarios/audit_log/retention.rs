@@ -31,6 +31,7 @@ mod extended {
         site.uses(600).await;
         assert_eq!(site.settings().unwrap()["first_sequence"], 0);
         clock.set(2 * 86_400).unwrap();
+        site.cluster.accept_time().await.unwrap();
         assert_eq!(site.reaches("first_sequence", 1).await, 512);
 
         let collector = feeds::Collector::start().await;

@@ -181,6 +181,7 @@ mod long_continuous_backup {
         site.says("doctor reopen backups", 0, "");
 
         clock.set(91 * 86_400).unwrap();
+        site.cluster.accept_time().await.unwrap();
         site.cluster.node(1).wait_warning("rotation_postponed", true).await.unwrap();
         assert_eq!(version(), 1);
         site.says("backup schedule set PLACE", 0, "");

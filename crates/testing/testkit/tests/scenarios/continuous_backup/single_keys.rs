@@ -261,9 +261,11 @@ mod long_continuous_backup {
         let date = |id| site.metadata(id)["deletion_date_ms"].as_u64().unwrap();
         let planned = date(merged);
         clock.set(8 * DAY_SECONDS).unwrap();
+        site.cluster.accept_time().await.unwrap();
         until("both are announced", async || date(key).min(date(merged)) > planned).await;
         site.back_up().await;
         clock.set(9 * DAY_SECONDS + 600).unwrap();
+        site.cluster.accept_time().await.unwrap();
         until("both are deleted", async || site.lacks(key).await && site.lacks(merged).await).await;
         until("a backup without them", async || {
             site.back_up().await;
@@ -325,6 +327,7 @@ mod long_continuous_backup {
             "",
         );
         clock.set(3 * DAY_SECONDS).unwrap();
+        site.cluster.accept_time().await.unwrap();
         until("the other one has expired", async || added() == json!([])).await;
         assert!(!site.decrypts(&deleted).await && !site.decrypts(&expiring).await);
         assert!(site.decrypts(&own).await && site.decrypts(&later).await);

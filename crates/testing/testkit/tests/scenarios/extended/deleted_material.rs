@@ -105,6 +105,7 @@ async fn the_sealed_material_of_a_deleted_key_leaves_every_file() {
     for clock in &clocks {
         clock.set(8 * DAY_SECONDS).unwrap();
     }
+    cluster.accept_time().await.unwrap();
     let announced = wait::until("the deletion is announced", PATIENCE, || async {
         let date = deletion_date(&administrator(), &key_id).await?;
         anyhow::ensure!(date > scheduled.deletion_date_ms, "{date}");
@@ -118,6 +119,7 @@ async fn the_sealed_material_of_a_deleted_key_leaves_every_file() {
     for clock in &clocks {
         clock.set(9 * DAY_SECONDS + 600).unwrap();
     }
+    cluster.accept_time().await.unwrap();
 
     wait::until("the key is deleted", PATIENCE, || async {
         match administrator().key_state(&key_id).await {

@@ -165,11 +165,12 @@ async fn the_earlier_shares_open_only_earlier_backups_and_forge_no_session() {
     site.shell().expect_output("cluster drop-epoch barrier 1", 0, "");
     let forged = thief.forge_session(&early_session).unwrap();
     clock.set(SESSION_SECONDS - 900).unwrap();
+    site.cluster.accept_time().await.unwrap();
     assert!(site.accepts(&early_session).await && site.accepts(&forged).await);
     site.shell().expect_output("status", 0, "Sessions under the old key are accepted until");
     assert_eq!(site.json("status")["nodes"][0]["status"]["rekey"]["finished"], false);
 
-    // Cluster time catches up with the clocks only after a pause, so these calls keep it behind.
+    // No node may report the end while it still accepts the session.
     assert!(site.accepts(&forged).await);
     clock.set(SESSION_SECONDS + 900).unwrap();
     let busy_until = Instant::now() + Duration::from_secs(3);

@@ -82,6 +82,7 @@ async fn keys_that_come_due_together_are_rotated_once_each_through_kills_and_cal
     let load = LoadGenerator::start(&cluster, &tenant, CALLERS);
     load.wait_for_results(100, RECOVERY).await.unwrap();
     clocks.iter().for_each(|clock| clock.set(PASSED * DAY_SECONDS).unwrap());
+    cluster.accept_time().await.unwrap();
     let began = Instant::now();
     for _ in 0..2 {
         let leader = cluster.leader().await.unwrap();
