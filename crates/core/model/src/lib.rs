@@ -169,7 +169,7 @@ pub use cluster::log_copy::{
     ContinuousBackupUpdate, LogCopyStep, record_log_step, record_manual_backup,
 };
 pub use cluster::maintenance::{
-    RotatedKeyring, drop_epoch, record_administrative_action, record_console_login,
+    RotatedKeyring, accept_time, drop_epoch, record_administrative_action, record_console_login,
     record_step_while_unsealed, rewrite_rows, rotate_barrier,
 };
 pub use cluster::members::{

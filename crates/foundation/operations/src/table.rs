@@ -1028,6 +1028,10 @@ operations! {
             "Accept the list {code} of `strongroom cluster migration`",
             AcceptMigrationRequest { code: "code" }),
         any_node("Cluster/AcceptMigration", Changes);
+    /// Accepts a leap of the members' clocks.
+    // No policy is enough: the decision also requires the fixed role.
+    AcceptTime = 385: Ceremony, Kms, [Upkeep], NoKey,
+        roles(ADMINISTRATOR, [AcceptRisk]), any_node("Cluster/AcceptTime", Changes);
 }
 
 /// The calls that are not recorded in the audit log.

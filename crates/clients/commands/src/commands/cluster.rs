@@ -8,8 +8,8 @@ use serde::Serialize;
 use strongroom_client::{
     limits,
     proto::{
-        DropEpochRequest, EpochKind, EraseDeletedRequest, ListEpochsRequest, RotateBarrierRequest,
-        TakeSnapshotRequest, TransferLeaderRequest,
+        AcceptTimeRequest, DropEpochRequest, EpochKind, EraseDeletedRequest, ListEpochsRequest,
+        RotateBarrierRequest, TakeSnapshotRequest, TransferLeaderRequest,
     },
 };
 
@@ -89,6 +89,17 @@ pub(crate) enum ClusterCommand {
     Ca(CaCommand),
     /// List what the migration of an upgraded cluster holds back, or accept that list
     Migration(MigrationArgs),
+    /// Accept a leap of the nodes' clocks, as an administrator or operator
+    #[command(after_help = "\
+Run this only if `strongroom status` warns of a leap, and the clocks are right. The cluster then
+erases everything that has expired by that date.
+
+Example:
+  strongroom cluster accept-time 2027-03-01")]
+    AcceptTime {
+        /// Today's date in UTC; the nodes' clocks must show it
+        date: String,
+    },
     /// Start a new barrier and audit epoch: new data is encrypted under new keys
     RotateBarrier,
     /// List the epochs, and how much data is still encrypted under each
@@ -148,6 +159,7 @@ pub(crate) async fn run(command: ClusterCommand, session: CommandSession) -> any
             members::remove_member(&session, node_id, accept_loss_of_quorum).await?;
         }
         ClusterCommand::Migration(args) => migration::run(args, &session).await?,
+        ClusterCommand::AcceptTime { date } => accept_time(date, &session).await?,
         ClusterCommand::RotateBarrier => rotate_barrier(&session).await?,
         ClusterCommand::Epochs => list_keyring_epochs(&session).await?,
         ClusterCommand::DropEpoch { kind, epoch, discard_archived } => {
@@ -158,6 +170,22 @@ pub(crate) async fn run(command: ClusterCommand, session: CommandSession) -> any
         ClusterCommand::Erase => erase_deleted_key_material(&session).await?,
     }
     Ok(EXIT_SUCCESS)
+}
+
+/// Confirms that the nodes' clocks show today's date, so that cluster time follows them.
+async fn accept_time(date: String, session: &CommandSession) -> anyhow::Result<()> {
+    let output = session.output;
+    let call = session.client.accept_time(AcceptTimeRequest { date: date.clone() });
+    let is_unchanged = with_spinner(output, "accepting the time", call).await?.unchanged;
+    if is_unchanged {
+        output.note_unchanged();
+    }
+    if output.is_json() {
+        return output.json(&serde_json::json!({ "date": date }));
+    }
+    let already = if is_unchanged { " already" } else { "" };
+    output
+        .print_text(format!("Cluster time{already} follows the nodes' clocks, which show {date}."))
 }
 
 /// Runs `cluster rotate-barrier`: starts new epochs of the keys that encrypt stored rows and audit

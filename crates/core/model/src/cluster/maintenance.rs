@@ -3,9 +3,11 @@
 
 use strongroom_audit::{AuditFact, Operation};
 use strongroom_base::{BarrierEpoch, Revision, UnixMillis, limits};
+use strongroom_operations::DenialKind;
 use strongroom_store_proto::store::{AuditStep, AuditStepKind, EpochKind, PlainName};
 
 use crate::{
+    Role,
     access::{
         AuthenticatedCaller,
         approvals::{ChangeRequest, require_approval},
@@ -246,4 +248,24 @@ pub fn record_administrative_action(
         Ok(proof) => reader.allow(proof, event, ()),
         Err(refusal) => reader.refuse(event, refusal),
     })
+}
+
+/// Records that an administrator accepts a leap of the members' clocks. It can't wait for a second
+/// person, because no approval can begin during a leap.
+pub fn accept_time(
+    ctx: &DecisionContext<'_>,
+    caller: &AuthenticatedCaller,
+) -> Result<DecisionOutcome<()>, ReadError> {
+    const OPERATION: Operation = Operation::AcceptTime;
+    let event = EventDraft::by_caller(caller, OPERATION);
+    let mut reader = DecisionReader::for_caller(ctx, caller);
+    let proof = or_refuse!(reader, event, permit_on_account(&mut reader, caller, OPERATION)?);
+    // A wrong leap erases key material, so a policy that allows accepting risks is not enough.
+    if caller.role != Role::Administrator {
+        let message = "only an operator or the fixed role administrator can accept the time";
+        let cause = format!("denied: the role {} can't do it", caller.role);
+        let refusal = Refusal::not_authorised(OPERATION, DenialKind::FixedRole, message, &cause);
+        return Ok(reader.refuse(event, refusal));
+    }
+    Ok(reader.allow(proof, event, ()))
 }

@@ -3,6 +3,7 @@
 mod migration;
 mod overview;
 mod risks;
+mod time;
 
 use std::sync::Arc;
 

@@ -72,6 +72,7 @@ mod extended {
         }
         let cluster = builder.start().await.unwrap();
         script.set("PLACE", place);
+        script.set("TODAY", jiff::Timestamp::now().strftime("%F"));
         script.set("CA", cluster.pki().ca_path().display());
         script.set("CLUSTER", cluster.folder().display());
         for name in ["FIRST_ADDRESS", "SECOND_ADDRESS"] {
