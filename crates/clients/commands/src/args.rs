@@ -259,6 +259,16 @@ impl Cli {
         }
     }
 
+    /// Parses the arguments of a step, which lack the program's name.
+    pub(crate) fn parse_step(
+        arguments: &[String],
+        environment: &Environment,
+    ) -> Result<(Self, clap::Command), clap::Error> {
+        let mut words = vec![std::ffi::OsString::from("strongroom")];
+        words.extend(arguments.iter().map(std::ffi::OsString::from));
+        Self::parse_with(definition_for_arguments(&words), &words, environment)
+    }
+
     /// Returns the parsed arguments, and the definition of the chosen subcommand. Prints warnings
     /// only if the arguments are accepted.
     fn parse_with(

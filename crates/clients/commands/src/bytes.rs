@@ -1,7 +1,7 @@
 //! Binary input and output of commands: plaintext and ciphertext, in files and pipes.
 
 use std::{
-    io::{self, IsTerminal as _, Read as _},
+    io::{self, Read as _},
     path::{Path, PathBuf},
 };
 
@@ -15,6 +15,7 @@ use crate::{
     files::{self, FilePrivacy, OutputTarget},
     mistakes::{self, LikelyMistake},
     output::{self, Output},
+    stdio,
 };
 
 /// Where bytes come from.
@@ -97,10 +98,10 @@ fn read_input_explaining_size(
     explain: OversizeExplainer<'_>,
 ) -> anyhow::Result<Zeroizing<Vec<u8>>> {
     let (source, name): (Box<dyn io::Read>, _) = if is_standard_stream(path) {
-        if io::stdin().is_terminal() {
+        if stdio::is_stdin_terminal() {
             eprintln!("Type or paste the {what}, then press Ctrl-D on a line of its own.");
         }
-        (Box::new(io::stdin().lock()), "standard input".to_owned())
+        (stdio::stdin(), "standard input".to_owned())
     } else {
         (Box::new(files::open(path)?), path.display().to_string())
     };

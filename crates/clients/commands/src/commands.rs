@@ -60,7 +60,11 @@ pub(crate) mod user;
 
 use std::fs;
 
-use crate::{environment::Environment, global_args::GlobalArgs, output::Output};
+use futures::future::LocalBoxFuture;
+
+use crate::{
+    connect::CommandSession, environment::Environment, global_args::GlobalArgs, output::Output,
+};
 
 /// The exit code of a command that succeeded.
 pub const EXIT_SUCCESS: u8 = 0;
@@ -100,3 +104,18 @@ pub enum ServerCommand {
 /// The callback that runs a command which needs server code, and returns the exit code.
 pub type ServerCommandRunner =
     fn(ServerCommand, &GlobalArgs, &Environment, Output) -> anyhow::Result<u8>;
+
+/// Runs a command as a step of another, in this process (ADR 0119).
+pub(crate) trait StepRunner {
+    /// Parses `arguments` as if a person had typed them, and runs that command with `session` and
+    /// the standard input `input`. The step prints nothing. Only a step that calls no cluster may
+    /// lack a session, and that one must not start a runtime.
+    ///
+    /// The error of a step is a [`CommandFailure`](crate::failure::CommandFailure).
+    fn run_step<'a>(
+        &'a self,
+        arguments: &'a [String],
+        input: &'a str,
+        session: Option<&'a CommandSession>,
+    ) -> LocalBoxFuture<'a, anyhow::Result<()>>;
+}

@@ -60,7 +60,7 @@ pub(crate) fn complete_if_requested() -> Option<ExitCode> {
         return None;
     }
     let program = || {
-        crate::stderr::silence();
+        crate::stdio::silence_stderr();
         args::with_help(
             with_value_completers(args::definition_for_arguments(&typed_words())),
             HelpExtent::All,

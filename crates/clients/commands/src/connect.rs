@@ -19,6 +19,7 @@ use crate::{
 };
 
 /// The context of a command that calls a cluster: its settings, its client and its output.
+#[derive(Clone)]
 pub struct CommandSession {
     /// The addresses, certificates, token and timeouts from the flags, the environment and the
     /// profile.
@@ -32,7 +33,7 @@ pub struct CommandSession {
 impl CommandSession {
     /// Loads the settings, certificates and token, without connecting yet. If no token is
     /// configured, uses the session from `strongroom login`.
-    fn open(global: &GlobalArgs, environment: &Environment) -> anyhow::Result<Self> {
+    pub(crate) fn open(global: &GlobalArgs, environment: &Environment) -> anyhow::Result<Self> {
         let mut settings = ConnectionSettings::load(global, environment)?;
         if settings.token == TokenSource::None
             && let Some(path) =
@@ -57,6 +58,13 @@ impl CommandSession {
         }
         Ok(Self { settings, client, output })
     }
+
+    /// Runs a command with this session, and returns its exit code.
+    pub(crate) async fn run(self, command: BoxedCommand<'_>) -> anyhow::Result<u8> {
+        let has_token = self.settings.token != TokenSource::None;
+        let done = command(self).await;
+        if has_token { done } else { done.map_err(failure::note_missing_token) }
+    }
 }
 
 /// Runs a command against the cluster that the settings name, and returns its exit code.
@@ -73,25 +81,16 @@ where
 
 /// A command that needs a session. It is boxed so that the code which runs it is compiled once, and
 /// not for each command.
-type BoxedCommand<'a> =
+pub(crate) type BoxedCommand<'a> =
     Box<dyn FnOnce(CommandSession) -> LocalBoxFuture<'a, anyhow::Result<u8>> + 'a>;
 
 /// Starts a runtime, creates the client for the configured cluster, and runs a command with it.
-fn run_boxed_command(
+pub(crate) fn run_boxed_command(
     global: &GlobalArgs,
     environment: &Environment,
     command: BoxedCommand<'_>,
 ) -> anyhow::Result<u8> {
-    let runtime = build_runtime()?;
-    let done = runtime.block_on(async {
-        let session = CommandSession::open(global, environment)?;
-        let has_token = session.settings.token != TokenSource::None;
-        let done = command(session).await;
-        if has_token { done } else { done.map_err(failure::note_missing_token) }
-    });
-    // A pending read of standard input must not keep the process alive.
-    runtime.shutdown_background();
-    done
+    without_session(async { CommandSession::open(global, environment)?.run(command).await })
 }
 
 /// Sends a request to each node in turn, skipping those that are unavailable or untrusted, and
@@ -119,6 +118,7 @@ pub(crate) async fn on_first_available_node<T, F: Future<Output = Result<T, Erro
 pub fn without_session(command: impl Future<Output = anyhow::Result<u8>>) -> anyhow::Result<u8> {
     let runtime = build_runtime()?;
     let done = runtime.block_on(command);
+    // A pending read of standard input must not keep the process alive.
     runtime.shutdown_background();
     done
 }

@@ -2,21 +2,30 @@
 
 use std::{fs, path::Path};
 
-use anyhow::Context as _;
+use anyhow::{Context as _, anyhow};
+use futures::future::LocalBoxFuture;
 
 use crate::{
     args::{self, Cli, Command},
     commands::{
-        EXIT_SUCCESS, ServerCommand, ServerCommandRunner, access_key, alias, apply, approval,
-        audit, backup, certificate, changes, chart, cluster, credential, crypto, data_key_pair,
-        debug, doctor, emergency_access, file, grant, group, health, identity_provider, init, join,
-        k8s_kms, key, key_agreement, kmip, lock_out, login, luks, policy, rekey, role, seal, share,
-        sign, ssh, status, team, tls, token, unseal, unsealer, user,
+        EXIT_SUCCESS, ServerCommand, ServerCommandRunner, StepRunner, access_key, alias, apply,
+        approval, audit,
+        backup::{self, BackupCommand},
+        certificate, changes, chart, cluster, credential, crypto, data_key_pair, debug, doctor,
+        emergency_access, file, grant, group, health, identity_provider, init, join, k8s_kms, key,
+        key_agreement, kmip, lock_out, login, luks, policy, rekey, role, seal, setup, share, sign,
+        ssh, status, team, tls, token, unseal, unsealer, user,
     },
-    connect::{NO_CLUSTER, NO_CLUSTER_FOR_SHARE, with_session, without_session},
+    completion::print_completion_script,
+    connect::{
+        BoxedCommand, CommandSession, NO_CLUSTER, NO_CLUSTER_FOR_SHARE, run_boxed_command,
+        without_session,
+    },
     environment::Environment,
-    output::Output,
-    settings,
+    failure::CommandFailure,
+    global_args::GlobalArgs,
+    output::{Format, Output},
+    settings, stdio,
 };
 
 /// Returns the shares that a holder's command sends to the cluster, and whether the holder confirms the
@@ -41,244 +50,242 @@ fn shares_for_cluster(command: &Command) -> Option<(&crate::shares::ShareInputAr
     }
 }
 
-/// Runs the command, and returns its exit code.
-pub(crate) fn run(
-    cli: Cli,
-    version: &str,
-    environment: &Environment,
-    run_server: ServerCommandRunner,
-) -> anyhow::Result<u8> {
-    let is_for_holder = shares_for_cluster(&cli.command).is_some();
-    let code = run_command(cli, version, environment, run_server).map_err(|error| {
-        // A holder has a cluster already, so the usual advice to start one would mislead.
-        let lacks_cluster = error.downcast_ref() == Some(&NO_CLUSTER);
-        if is_for_holder && lacks_cluster { anyhow::anyhow!(NO_CLUSTER_FOR_SHARE) } else { error }
-    })?;
-    crate::files::sync_standard_output()?;
-    Ok(code)
+/// A parsed command that is ready to run, and then returns its exit code.
+enum RunnableCommand<'a> {
+    /// The command needs a session with the configured cluster.
+    Connected(BoxedCommand<'a>),
+    /// The command needs no session, or opens one itself.
+    Standalone(Box<dyn FnOnce() -> anyhow::Result<u8> + 'a>),
 }
 
-#[expect(clippy::too_many_lines, reason = "a list")]
-fn run_command(
-    cli: Cli,
-    version: &str,
-    environment: &Environment,
-    run_server: ServerCommandRunner,
-) -> anyhow::Result<u8> {
-    let holder = match shares_for_cluster(&cli.command) {
-        Some((files, is_confirmed)) => files.holder_connection(&cli.global, is_confirmed)?,
-        None => None,
-    };
-    let global = holder.as_ref().map_or(&cli.global, |(global, _ca_file)| global);
-    // The output for commands that call no cluster, which read no profile.
-    let local = || Output::new(settings::format_before_profile(global, environment));
-    let serve = |command| run_server(command, global, environment, local());
-    match cli.command {
-        Command::Server(args) => serve(ServerCommand::Node(args)),
-        Command::Front(args) => serve(ServerCommand::Front(args)),
-        Command::S3(args) => serve(ServerCommand::Gateway(args)),
-        Command::Dev(args) => serve(ServerCommand::Dev(args)),
-        Command::Tls(command) => {
-            tls::check_tls_init_settings(&command, |file| serve(ServerCommand::CheckNode(file)))?;
-            tls::run(&command, global, environment, local())
-        }
-        Command::Completions { shell } => crate::completion::print_completion_script(shell),
-        Command::Version => print_version(version, local()),
-        Command::ManPages { dir } => write_man_pages(&dir),
-        Command::Init(args) => {
-            with_session(global, environment, |session| init::run(args, session, environment))
-        }
-        Command::Unseal(args) => {
-            with_session(global, environment, |session| unseal::unseal(args, session))
-        }
-        Command::Seal(args) => {
-            with_session(global, environment, |session| seal::seal(args, session))
-        }
-        Command::EmergencyAccess(command) => {
-            with_session(global, environment, |session| emergency_access::run(command, session))
-        }
-        Command::Rekey(command) => {
-            with_session(global, environment, |session| rekey::run(command, session))
-        }
-        Command::Share(command) => share::run(&command, global, environment, local()),
-        Command::Unsealer(command) => {
-            with_session(global, environment, |session| unsealer::run(command, session))
-        }
-        Command::Maintenance(command) => with_session(global, environment, |session| {
-            unsealer::run_maintenance_command(command, session)
-        }),
-        Command::Doctor(doctor::DoctorArgs { config: Some(path), command: None, .. }) => {
-            serve(ServerCommand::Doctor(crate::files::clean_path(&path)))
-        }
-        Command::Doctor(args) => {
-            with_session(global, environment, |session| doctor::run(args, session, environment))
-        }
-        Command::Debug(command) => {
-            with_session(global, environment, |session| debug::run(command, session))
-        }
-        Command::Status(args) => {
-            with_session(global, environment, |session| status::run(args, session, environment))
-        }
-        Command::Setup(args) => without_session(crate::commands::setup::run(
-            &args,
-            global.token_file.as_deref(),
-            local(),
-        )),
-        Command::Health(args) => health::run(&args, local()),
-        Command::Apply(args) => {
-            with_session(global, environment, |session| apply::run(args, session, environment))
-        }
-        Command::K8sKms(args) => {
-            with_session(global, environment, |session| k8s_kms::run(args, session))
-        }
-        Command::Ssh(ssh::SshCommand::Revoke(args)) => ssh::revoke::run(&args, local()),
-        Command::Ssh(command) => {
-            with_session(global, environment, |session| ssh::run(command, session))
-        }
-        Command::SshAgent(args) => {
-            with_session(global, environment, |session| ssh::agent::run(args, session))
-        }
-        Command::Certificate(command) => {
-            with_session(global, environment, |session| certificate::run(command, session))
-        }
-        Command::Kmip(command) => {
-            with_session(global, environment, |session| kmip::run(command, session))
-        }
-        Command::Chart(args) => without_session(chart::run(args, environment, local(), serve)),
-        Command::Key(key::KeyCommand::Restore(args)) => {
-            with_session(global, environment, |session| {
-                backup::key_restore::run(*args, session, (global, environment), serve)
-            })
-        }
-        Command::Key(command) => {
-            with_session(global, environment, |session| key::run(command, session))
-        }
-        Command::Alias(command) => {
-            with_session(global, environment, |session| alias::run(command, session))
-        }
-        Command::DataKey(args) => {
-            with_session(global, environment, |session| crypto::run_data_key(args, session))
-        }
-        Command::DataKeyPair(args) => {
-            with_session(global, environment, |session| data_key_pair::data_key_pair(args, session))
-        }
-        Command::Encrypt(args) => {
-            with_session(global, environment, |session| crypto::encrypt(args, session))
-        }
-        Command::Decrypt(args) => {
-            with_session(global, environment, |session| crypto::decrypt(args, session))
-        }
-        Command::ReEncrypt(args) => {
-            with_session(global, environment, |session| crypto::re_encrypt(args, session))
-        }
-        Command::Sign(args) => {
-            with_session(global, environment, |session| sign::sign(args, session))
-        }
-        Command::Verify(args) => {
-            with_session(global, environment, |session| sign::verify_signature(args, session))
-        }
-        Command::Mac(args) => {
-            with_session(global, environment, |session| sign::generate_mac(args, session))
-        }
-        Command::VerifyMac(args) => {
-            with_session(global, environment, |session| sign::verify_mac(args, session))
-        }
-        Command::DeriveSharedSecret(args) => with_session(global, environment, |session| {
-            key_agreement::derive_shared_secret(args, session)
-        }),
-        Command::Encapsulate(args) => {
-            with_session(global, environment, |session| key_agreement::encapsulate(args, session))
-        }
-        Command::Decapsulate(args) => {
-            with_session(global, environment, |session| key_agreement::decapsulate(args, session))
-        }
-        Command::File(command) => file::run(command, global, environment, local()),
-        Command::Luks(command) => luks::run(command, global, environment, local()),
-        Command::Credential(command) => credential::run(command, global, environment),
-        Command::Random(args) => {
-            with_session(global, environment, |session| crypto::random(args, session))
-        }
-        Command::Token(command) => {
-            with_session(global, environment, |session| token::run(command, session))
-        }
-        Command::Role(command) => {
-            with_session(global, environment, |session| role::run(command, session))
-        }
-        Command::AccessKey(command) => {
-            with_session(global, environment, |session| access_key::run(command, session))
-        }
-        Command::IdentityProvider(command) => {
-            with_session(global, environment, |session| identity_provider::run(command, session))
-        }
-        Command::Policy(command) => match command {
-            policy::PolicyCommand::Lint(ref args) if let Some(file) = &args.file => {
-                policy::lint_file(file, args, local(), global, environment)
+fn connected<'a, F>(command: impl FnOnce(CommandSession) -> F + 'a) -> RunnableCommand<'a>
+where
+    F: Future<Output = anyhow::Result<u8>> + 'a,
+{
+    RunnableCommand::Connected(Box::new(|session| Box::pin(command(session))))
+}
+
+fn standalone<'a>(command: impl FnOnce() -> anyhow::Result<u8> + 'a) -> RunnableCommand<'a> {
+    RunnableCommand::Standalone(Box::new(command))
+}
+
+/// Runs the commands of this process: the one that its arguments name, and the steps of that one.
+pub(crate) struct Dispatcher<'a> {
+    pub(crate) version: &'a str,
+    pub(crate) environment: &'a Environment,
+    pub(crate) run_server: ServerCommandRunner,
+}
+
+impl StepRunner for Dispatcher<'_> {
+    fn run_step<'a>(
+        &'a self,
+        arguments: &'a [String],
+        input: &'a str,
+        session: Option<&'a CommandSession>,
+    ) -> LocalBoxFuture<'a, anyhow::Result<()>> {
+        Box::pin(stdio::with_step_streams(input, async move {
+            let (cli, definition) = Cli::parse_step(arguments, self.environment)
+                .map_err(|error| anyhow!("{}", error.to_string().trim()))?;
+            let result = match (self.prepare(cli.command, &cli.global), session) {
+                (RunnableCommand::Connected(command), Some(session)) => {
+                    // With JSON output, a command shows no spinner and looks up nothing for notes.
+                    let output = Output::new(Format::Json);
+                    CommandSession { output, ..session.clone() }.run(command).await
+                }
+                (RunnableCommand::Standalone(command), None) => command(),
+                _ => Err(anyhow!("this command can't be a step")),
+            };
+            let error = match result {
+                Ok(EXIT_SUCCESS) => return Ok(()),
+                Ok(code) => anyhow!("its exit code is {code}: run the command alone to see why"),
+                Err(error) => error,
+            };
+            Err(anyhow::Error::new(CommandFailure::from(error).with_argument_names(&definition)))
+        }))
+    }
+}
+
+impl Dispatcher<'_> {
+    /// Runs the command, and returns its exit code.
+    pub(crate) fn run(&self, cli: Cli) -> anyhow::Result<u8> {
+        let shares = shares_for_cluster(&cli.command);
+        let is_for_holder = shares.is_some();
+        let holder = match shares {
+            Some((files, is_confirmed)) => files.holder_connection(&cli.global, is_confirmed)?,
+            None => None,
+        };
+        let global = holder.as_ref().map_or(&cli.global, |(global, _ca_file)| global);
+        let result = match self.prepare(cli.command, global) {
+            RunnableCommand::Connected(command) => {
+                run_boxed_command(global, self.environment, command)
             }
-            command => with_session(global, environment, |session| policy::run(command, session)),
-        },
-        Command::Group(command) => {
-            with_session(global, environment, |session| group::run(command, session))
-        }
-        Command::User(command) => {
-            with_session(global, environment, |session| user::run(command, session))
-        }
-        Command::Grant(command) => {
-            with_session(global, environment, |session| grant::run(command, session))
-        }
-        Command::Approval(command) => {
-            with_session(global, environment, |session| approval::run(command, session))
-        }
-        Command::LockOut(args) => {
-            with_session(global, environment, |session| lock_out::run(args, session))
-        }
-        Command::Changes(args) => {
-            with_session(global, environment, |session| changes::run(args, session, global))
-        }
-        Command::Team(command) => {
-            with_session(global, environment, |session| team::run(command, session))
-        }
-        Command::Login(args) => without_session(login::run(args, global, environment)),
-        Command::Logout => login::logout(global, environment),
-        Command::Whoami => with_session(global, environment, token::whoami),
-        Command::Audit(audit::AuditCommand::Verify(args)) => {
-            without_session(audit::verify(&args, environment, local()))
-        }
-        Command::Audit(command) => {
-            with_session(global, environment, |session| audit::run(command, session, environment))
-        }
-        Command::Backup(command) => match command {
-            backup::BackupCommand::Verify(args) => {
-                without_session(backup::run_backup_verify(&args, environment, local(), serve))
-            }
-            backup::BackupCommand::Drill(args) => {
-                backup::drill::run(&args, global, environment, local(), backup::local::open(serve)?)
-            }
-            backup::BackupCommand::ReplaceSecrets(args) => {
-                let restore = backup::local::open(serve)?;
-                without_session(backup::replace_secrets::run(&args, environment, local(), restore))
-            }
-            backup::BackupCommand::RemoveBranch(args) => {
-                without_session(backup::remove_branch::run(
-                    &args,
-                    environment,
-                    local(),
-                    backup::local::open(serve)?,
-                ))
-            }
-            backup::BackupCommand::List(args) => {
-                without_session(backup::list(&args, environment, local()))
-            }
-            command => with_session(global, environment, |session| {
-                backup::run(command, session, environment)
+            RunnableCommand::Standalone(command) => command(),
+        };
+        let code = result.map_err(|error| {
+            // A holder has a cluster already, so the usual advice to start one would mislead.
+            let lacks_cluster = error.downcast_ref() == Some(&NO_CLUSTER);
+            if is_for_holder && lacks_cluster { anyhow!(NO_CLUSTER_FOR_SHARE) } else { error }
+        })?;
+        crate::files::sync_standard_output()?;
+        Ok(code)
+    }
+
+    #[expect(clippy::too_many_lines, reason = "a list")]
+    fn prepare<'a>(&'a self, command: Command, global: &'a GlobalArgs) -> RunnableCommand<'a> {
+        let environment = self.environment;
+        // The output for commands that call no cluster, which read no profile.
+        let output = Output::new(settings::format_before_profile(global, environment));
+        let serve = move |command| (self.run_server)(command, global, environment, output);
+        let served = |command| standalone(move || serve(command));
+        match command {
+            Command::Server(args) => served(ServerCommand::Node(args)),
+            Command::Front(args) => served(ServerCommand::Front(args)),
+            Command::S3(args) => served(ServerCommand::Gateway(args)),
+            Command::Dev(args) => served(ServerCommand::Dev(args)),
+            Command::Tls(command) => standalone(move || {
+                tls::check_tls_init_settings(&command, |file| {
+                    serve(ServerCommand::CheckNode(file))
+                })?;
+                tls::run(&command, global, environment, output)
             }),
-        },
-        Command::Recover(args) => serve(ServerCommand::Recover(args)),
-        Command::Join(args) => {
-            let addresses = settings::given_addresses(global, environment);
-            without_session(join::run(&args, &addresses, local()))
-        }
-        Command::Cluster(command) => {
-            with_session(global, environment, |session| cluster::run(command, session))
+            Command::Completions { shell } => standalone(move || print_completion_script(shell)),
+            Command::Version => standalone(move || print_version(self.version, output)),
+            Command::ManPages { dir } => standalone(move || write_man_pages(&dir)),
+            Command::Init(args) => connected(move |session| init::run(args, session, environment)),
+            Command::Unseal(args) => connected(|session| unseal::unseal(args, session)),
+            Command::Seal(args) => connected(|session| seal::seal(args, session)),
+            Command::EmergencyAccess(command) => {
+                connected(|session| emergency_access::run(command, session))
+            }
+            Command::Rekey(command) => connected(|session| rekey::run(command, session)),
+            Command::Share(command) => {
+                standalone(move || share::run(&command, global, environment, output))
+            }
+            Command::Unsealer(command) => connected(|session| unsealer::run(command, session)),
+            Command::Maintenance(command) => {
+                connected(|session| unsealer::run_maintenance_command(command, session))
+            }
+            Command::Doctor(doctor::DoctorArgs { config: Some(path), command: None, .. }) => {
+                served(ServerCommand::Doctor(crate::files::clean_path(&path)))
+            }
+            Command::Doctor(args) => {
+                connected(move |session| doctor::run(args, session, environment))
+            }
+            Command::Debug(command) => connected(|session| debug::run(command, session)),
+            Command::Status(args) => {
+                connected(move |session| status::run(args, session, environment))
+            }
+            Command::Setup(args) => standalone(move || {
+                without_session(setup::run(&args, global.token_file.as_deref(), output, self))
+            }),
+            Command::Health(args) => standalone(move || health::run(&args, output)),
+            Command::Apply(args) => {
+                connected(move |session| apply::run(args, session, environment))
+            }
+            Command::K8sKms(args) => connected(|session| k8s_kms::run(args, session)),
+            Command::Ssh(ssh::SshCommand::Revoke(args)) => {
+                standalone(move || ssh::revoke::run(&args, output))
+            }
+            Command::Ssh(command) => connected(|session| ssh::run(command, session)),
+            Command::SshAgent(args) => connected(|session| ssh::agent::run(args, session)),
+            Command::Certificate(command) => {
+                connected(|session| certificate::run(command, session))
+            }
+            Command::Kmip(command) => connected(|session| kmip::run(command, session)),
+            Command::Chart(args) => {
+                standalone(move || without_session(chart::run(args, environment, output, serve)))
+            }
+            Command::Key(key::KeyCommand::Restore(args)) => connected(move |session| {
+                backup::key_restore::run(*args, session, environment, self, serve)
+            }),
+            Command::Key(command) => connected(|session| key::run(command, session)),
+            Command::Alias(command) => connected(|session| alias::run(command, session)),
+            Command::DataKey(args) => connected(|session| crypto::run_data_key(args, session)),
+            Command::DataKeyPair(args) => {
+                connected(|session| data_key_pair::data_key_pair(args, session))
+            }
+            Command::Encrypt(args) => connected(|session| crypto::encrypt(args, session)),
+            Command::Decrypt(args) => connected(|session| crypto::decrypt(args, session)),
+            Command::ReEncrypt(args) => connected(|session| crypto::re_encrypt(args, session)),
+            Command::Sign(args) => connected(|session| sign::sign(args, session)),
+            Command::Verify(args) => connected(|session| sign::verify_signature(args, session)),
+            Command::Mac(args) => connected(|session| sign::generate_mac(args, session)),
+            Command::VerifyMac(args) => connected(|session| sign::verify_mac(args, session)),
+            Command::DeriveSharedSecret(args) => {
+                connected(|session| key_agreement::derive_shared_secret(args, session))
+            }
+            Command::Encapsulate(args) => {
+                connected(|session| key_agreement::encapsulate(args, session))
+            }
+            Command::Decapsulate(args) => {
+                connected(|session| key_agreement::decapsulate(args, session))
+            }
+            Command::File(command) => {
+                standalone(move || file::run(command, global, environment, output))
+            }
+            Command::Luks(command) => {
+                standalone(move || luks::run(command, global, environment, output))
+            }
+            Command::Credential(command) => {
+                standalone(move || credential::run(command, global, environment))
+            }
+            Command::Random(args) => connected(|session| crypto::random(args, session)),
+            Command::Token(command) => connected(|session| token::run(command, session)),
+            Command::Role(command) => connected(|session| role::run(command, session)),
+            Command::AccessKey(command) => connected(|session| access_key::run(command, session)),
+            Command::IdentityProvider(command) => {
+                connected(|session| identity_provider::run(command, session))
+            }
+            Command::Policy(policy::PolicyCommand::Lint(args))
+                if let Some(file) = args.file.clone() =>
+            {
+                standalone(move || policy::lint_file(&file, &args, output, global, environment))
+            }
+            Command::Policy(command) => connected(|session| policy::run(command, session)),
+            Command::Group(command) => connected(|session| group::run(command, session)),
+            Command::User(command) => connected(|session| user::run(command, session)),
+            Command::Grant(command) => connected(|session| grant::run(command, session)),
+            Command::Approval(command) => connected(|session| approval::run(command, session)),
+            Command::LockOut(args) => connected(|session| lock_out::run(args, session)),
+            Command::Changes(args) => connected(move |session| changes::run(args, session, self)),
+            Command::Team(command) => connected(|session| team::run(command, session)),
+            Command::Login(args) => {
+                standalone(move || without_session(login::run(args, global, environment)))
+            }
+            Command::Logout => standalone(move || login::logout(global, environment)),
+            Command::Whoami => connected(token::whoami),
+            Command::Audit(audit::AuditCommand::Verify(args)) => {
+                standalone(move || without_session(audit::verify(&args, environment, output)))
+            }
+            Command::Audit(command) => {
+                connected(move |session| audit::run(command, session, environment))
+            }
+            Command::Backup(BackupCommand::Verify(args)) => standalone(move || {
+                without_session(backup::run_backup_verify(&args, environment, output, serve))
+            }),
+            Command::Backup(BackupCommand::Drill(args)) => standalone(move || {
+                backup::drill::run(&args, global, environment, output, backup::local::open(serve)?)
+            }),
+            Command::Backup(BackupCommand::ReplaceSecrets(args)) => standalone(move || {
+                let restore = backup::local::open(serve)?;
+                without_session(backup::replace_secrets::run(&args, environment, output, restore))
+            }),
+            Command::Backup(BackupCommand::RemoveBranch(args)) => standalone(move || {
+                let restore = backup::local::open(serve)?;
+                without_session(backup::remove_branch::run(&args, environment, output, restore))
+            }),
+            Command::Backup(BackupCommand::List(args)) => {
+                standalone(move || without_session(backup::list(&args, environment, output)))
+            }
+            Command::Backup(command) => {
+                connected(move |session| backup::run(command, session, environment))
+            }
+            Command::Recover(args) => served(ServerCommand::Recover(args)),
+            Command::Join(args) => standalone(move || {
+                let addresses = settings::given_addresses(global, environment);
+                without_session(join::run(&args, &addresses, output))
+            }),
+            Command::Cluster(command) => connected(|session| cluster::run(command, session)),
         }
     }
 }

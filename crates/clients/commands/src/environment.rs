@@ -60,7 +60,7 @@ impl Environment {
         }
     }
 
-    #[cfg(test)]
+    /// Returns an environment that has only these variables.
     pub(crate) fn of(variables: &[(&str, &str)]) -> Self {
         let owned = |(name, value): &(&str, &str)| {
             ((*name).to_owned(), Zeroizing::new((*value).to_owned()))

@@ -23,12 +23,13 @@ use crate::{
 pub(crate) const EXIT_FAILURE: u8 = 1;
 
 /// The error of a failed command, prepared for output as text or JSON.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, thiserror::Error)]
+#[error("{message}")]
 pub(crate) struct CommandFailure {
     /// The error reason from the cluster or the client library. Empty for a local error.
     reason: String,
     /// What went wrong, with the context that the command added.
-    message: String,
+    pub(crate) message: String,
     /// Advice on what the user should do next.
     #[serde(skip_serializing_if = "Option::is_none")]
     hint: Option<String>,
@@ -88,6 +89,11 @@ pub(crate) fn note_missing_token(error: anyhow::Error) -> anyhow::Error {
 
 impl From<anyhow::Error> for CommandFailure {
     fn from(error: anyhow::Error) -> Self {
+        // The failure of a step is prepared already.
+        let error = match error.downcast() {
+            Ok(failure) => return failure,
+            Err(error) => error,
+        };
         let broken_pipe = error.chain().any(|cause| {
             let cause = cause.downcast_ref::<io::Error>();
             cause.is_some_and(|cause| cause.kind() == io::ErrorKind::BrokenPipe)
@@ -106,6 +112,12 @@ impl From<anyhow::Error> for CommandFailure {
 }
 
 impl CommandFailure {
+    /// Returns the id of the pending change, if the command failed for lack of an approval.
+    pub(crate) fn pending_change_id(&self) -> Option<&str> {
+        let id = self.metadata.get("change_id")?;
+        (self.reason == Reason::ApprovalRequired.text()).then_some(id.as_str())
+    }
+
     /// Builds the failure for an error that did not come from a request to the cluster.
     fn from_local_error(message: String, broken_pipe: bool) -> Self {
         Self {

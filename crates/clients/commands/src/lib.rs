@@ -13,7 +13,7 @@
 
 // This module comes first, so that all others can use its macros.
 #[macro_use]
-mod stderr;
+mod stdio;
 
 mod abstract_socket;
 pub mod args;
@@ -73,7 +73,8 @@ pub fn main(version: &'static str, run_server: ServerCommandRunner) -> ExitCode 
         Err(error) => return report_usage_error(error),
     };
     let format = settings::format_before_profile(&cli.global, &environment);
-    match dispatch::run(cli, version, &environment, run_server) {
+    let dispatcher = dispatch::Dispatcher { version, environment: &environment, run_server };
+    match dispatcher.run(cli) {
         Ok(code) => ExitCode::from(code),
         Err(error) => CommandFailure::from(error).with_argument_names(&command).report(format),
     }

@@ -14,11 +14,13 @@ use serde::Serialize;
 use unicode_width::UnicodeWidthStr as _;
 use zeroize::Zeroizing;
 
+use crate::stdio;
+
 /// The width of a terminal that does not tell its own.
 const TERMINAL_WIDTH_DEFAULT: usize = 80;
 
-/// Whether the next JSON document gets the field `unchanged`. A global is enough, because a process
-/// runs only one command.
+/// Whether the next JSON document gets the field `unchanged`. A global is enough, because only one
+/// command of a process prints.
 static IS_UNCHANGED: AtomicBool = AtomicBool::new(false);
 
 /// How results and errors are shown.
@@ -169,7 +171,8 @@ impl Output {
     /// stays the same, for scripts.
     pub(crate) fn note_unchanged(self) {
         if self.is_json() {
-            IS_UNCHANGED.store(true, Ordering::Relaxed);
+            // What a step has found says nothing about the command that runs it.
+            IS_UNCHANGED.fetch_or(!stdio::is_in_step(), Ordering::Relaxed);
         } else {
             eprintln!("note: nothing changed");
         }
@@ -255,6 +258,9 @@ pub(crate) fn align_right(table: &mut Table, columns: &[usize]) {
 
 /// Writes bytes to standard output unchanged, and flushes it.
 pub(crate) fn write_all(bytes: &[u8]) -> anyhow::Result<()> {
+    if stdio::is_in_step() {
+        return Ok(());
+    }
     let mut stdout = io::stdout().lock();
     stdout.write_all(bytes).and_then(|()| stdout.flush()).context("can't write to standard output")
 }

@@ -26,7 +26,7 @@ const TIMEOUT_MAX_SECONDS: f64 = 60.0;
 pub(crate) const ADDRESS_DEFAULT: &str = "127.0.0.1:7400";
 
 /// Where a command reads the caller's token from.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum TokenSource {
     File(PathBuf),
     Environment,
@@ -34,7 +34,7 @@ pub(crate) enum TokenSource {
 }
 
 /// The connection settings of a command, combined from flags, the environment and the profile.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct ConnectionSettings {
     /// The `HOST:PORT` addresses of the nodes or fronts that the command calls.
     pub(crate) addresses: Vec<String>,

@@ -122,8 +122,7 @@ pub(crate) async fn run(
     let should_apply = !args.dry_run && !args.check;
     if !should_apply {
         let (folder, caller) = (args.file.parent().unwrap_or(&args.file), &plan.caller);
-        plan.install =
-            InstallComparison::of(&file, folder, &session, &caller.arn, &caller.region).await?;
+        plan.install = InstallComparison::of(&file, folder, &session, caller).await?;
     }
     let has_drift = args.check && plan.finds_drift();
     let documents = std::mem::take(&mut plan.documents);

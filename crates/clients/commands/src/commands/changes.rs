@@ -10,9 +10,8 @@ use strongroom_admin_workflows::history::{ChangeHistoryEntry, History, PropertyC
 use strongroom_client::proto::ListChangesRequest;
 
 use crate::{
-    commands::EXIT_SUCCESS,
+    commands::{EXIT_SUCCESS, StepRunner},
     connect::CommandSession,
-    global_args::GlobalArgs,
     output::{Output, printable},
     progress::with_spinner,
     times::{PointInTime, parse_point_in_time, time_text, unix_ms},
@@ -89,10 +88,10 @@ impl ChangeFilterArgs {
 pub(crate) async fn run(
     args: ChangesArgs,
     session: CommandSession,
-    global: &GlobalArgs,
+    runner: &dyn StepRunner,
 ) -> anyhow::Result<u8> {
     if let Some(ChangesCommand::Undo(args)) = args.command {
-        return undo::run(args, &session, global).await;
+        return undo::run(args, &session, runner).await;
     }
     let output = session.output;
     ensure!(!(args.commands && output.is_json()), "choose either --commands or --output json");

@@ -8,7 +8,6 @@ mod versions;
 
 use std::{
     fs::File,
-    io,
     path::{Path, PathBuf},
 };
 
@@ -389,7 +388,7 @@ pub(crate) fn should_print_notes<T>(session: &CommandSession, result: &anyhow::R
 /// would treat it as no document.
 pub(crate) fn read_document(path: &Path) -> anyhow::Result<String> {
     let bytes = if path == Path::new("-") {
-        files::read_bounded(io::stdin().lock(), DOCUMENT_BYTES_MAX)
+        files::read_bounded(crate::stdio::stdin(), DOCUMENT_BYTES_MAX)
     } else {
         File::open(path)
             .map_err(Into::into)

@@ -18,19 +18,21 @@ use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use serde::Serialize;
 use serde_json::json;
-use strongroom_client::proto::{NodeState, SealStatusResponse};
-use strongroom_operations::Reason;
+use strongroom_admin_workflows::{Calls as _, names};
+use strongroom_client::{
+    Token,
+    proto::{GetCertificateAuthorityRequest, NodeState, SealStatusResponse, WhoAmIRequest},
+};
 
 pub(crate) use self::{comparison::InstallComparison, install::Install};
-use self::{
-    hosts::HostStatuses,
-    steps::{StepFailure, words},
-};
+use self::{hosts::HostStatuses, steps::words};
 use crate::{
     commands::{
-        EXIT_SUCCESS,
+        EXIT_SUCCESS, StepRunner,
         apply::{EXIT_DRIFT, File},
     },
+    connect::CommandSession,
+    failure::CommandFailure,
     files::{self, FilePrivacy, OverwritePolicy},
     output::{Output, shell_word},
     shares::{
@@ -79,6 +81,7 @@ struct Setup<'a> {
     /// The absolute path of an administrator's token, which may not exist yet.
     token_file: PathBuf,
     output: Output,
+    runner: &'a dyn StepRunner,
 }
 
 /// What must happen before the setup can go on.
@@ -104,6 +107,7 @@ pub(crate) async fn run(
     args: &SetupArgs,
     token_file: Option<&Path>,
     output: Output,
+    runner: &dyn StepRunner,
 ) -> anyhow::Result<u8> {
     let file = File::read(&args.file)?;
     let install = Install::of(&file)?;
@@ -113,7 +117,9 @@ pub(crate) async fn run(
         Some(path) => std::path::absolute(path)?,
         None => folder.join(ADMINISTRATOR_TOKEN),
     };
-    let setup = Setup { args, path, folder, install, token_file, output };
+    // The steps name their files relative to the description.
+    std::env::set_current_dir(&folder)?;
+    let setup = Setup { args, path, folder, install, token_file, output, runner };
     let Progress { waits_for, advice } = setup.advance(&file).await?;
     if output.is_json() {
         output.json(&json!({ "waits_for": waits_for, "advice": advice }))?;
@@ -145,7 +151,7 @@ impl Setup<'_> {
                 "the hosts or the settings of the nodes have changed since their files were created. If no node is \
                  installed yet, move the directory pki away, and run this command again"
             );
-            self.form_cluster(hosts)?;
+            self.form_cluster(hosts).await?;
             self.write_holder_files(&destination)?;
             return self.wait_for_holders(&destination, self.install.threshold()?);
         };
@@ -155,7 +161,7 @@ impl Setup<'_> {
         if hosts.any_is(NodeState::Sealed) || hosts.any_is(NodeState::Verifying) {
             bail!(self.sealed_message(&destination, seal)?);
         }
-        let progress = self.configure()?;
+        let progress = self.configure(file).await?;
         if progress.waits_for.is_none() {
             hosts.require_unsealed()?;
         }
@@ -180,7 +186,7 @@ impl Setup<'_> {
                 bail!("a program listens on {address} already, {advice}");
             }
         }
-        self.run(tls_init)?;
+        self.run(tls_init, None).await?;
         let (path, recorded) =
             (self.folder.join(RECORDED_ARGUMENTS), serde_json::to_vec(tls_init)?);
         files::write(&path, &recorded, FilePrivacy::Usual, OverwritePolicy::Refuse)?;
@@ -218,7 +224,7 @@ impl Setup<'_> {
     }
 
     /// Runs `init`. A root key that is not the first one needs `--repeat-init`, and replaces no file.
-    fn form_cluster(&self, hosts: HostStatuses) -> anyhow::Result<()> {
+    async fn form_cluster(&self, hosts: HostStatuses) -> anyhow::Result<()> {
         let is_formed = hosts.newest_root_key().is_some();
         ensure!(
             !hosts.any_is(NodeState::Unsealed),
@@ -248,7 +254,7 @@ impl Setup<'_> {
         arguments.push(format!("--administrator={}", self.install.administrators[0]));
         arguments.extend(self.holder_arguments()?.iter().map(|it| format!("--holder={it}")));
         arguments.extend(self.install.unsealer_name().map(|it| format!("--unsealer={it}")));
-        self.run(&arguments).map(drop)
+        self.run(&arguments, Some(&self.connect(Some("operator"), None)?)).await
     }
 
     fn wait_for_holders(
@@ -330,32 +336,36 @@ impl Setup<'_> {
 
     /// Gives the serving cluster its CA, its administrators and the rest of the description, and
     /// then compares it with `[install]`.
-    fn configure(&self) -> anyhow::Result<Progress> {
+    async fn configure(&self, file: &File) -> anyhow::Result<Progress> {
         ensure!(
             self.token_file.exists(),
             "the next steps need an administrator's token, but {} is missing: name one with --token-file",
             self.token_file.display()
         );
         self.delete_spent_secrets()?;
-        let status =
-            self.query(&words(["cluster", "ca", "show"]))?.map_err(StepFailure::into_error)?;
-        if status["certificate"].as_str().is_none_or(str::is_empty) {
-            self.run(&words(["cluster", "ca", "adopt", "pki"]))?;
+        // The file may be a pipe, so it is read once for all sessions.
+        let token = Token::new(&files::read_secret_text(&self.token_file)?)
+            .with_context(|| format!("in {}", self.token_file.display()))?;
+        let session = self.connect(None, Some(&token))?;
+        if session.call(GetCertificateAuthorityRequest {}).await?.certificate.is_empty() {
+            self.run(&words(["cluster", "ca", "adopt", "pki"]), Some(&session)).await?;
         }
-        let handed_over = self.create_administrators()?;
+        let handed_over = self.create_administrators(&session).await?;
 
         let apply = ["apply".to_owned(), self.path.display().to_string()];
-        self.announce(&apply);
-        let mut progress = match self.query(&apply)? {
-            Ok(_) => self.compare()?,
-            Err(failure) if failure.is(Reason::ApprovalRequired) => {
-                let id = failure.0["metadata"]["change_id"].as_str().unwrap_or("ID");
+        let mut progress = match self
+            .run(&apply, Some(&session))
+            .await
+            .map_err(CommandFailure::from)
+        {
+            Ok(()) => self.compare(file, &token).await?,
+            Err(failure) => {
+                let Some(id) = failure.pending_change_id() else { return Err(failure.into()) };
                 let advice = format!(
                     "A second administrator must approve a change:\n  strongroom approval approve {id}\nThen run this command again."
                 );
                 Progress { waits_for: Some(WaitsFor::Approval), advice }
             }
-            Err(failure) => return Err(failure.into_error()),
         };
         progress.advice.insert_str(0, &handed_over);
         Ok(progress)
@@ -380,25 +390,16 @@ impl Setup<'_> {
     }
 
     /// Creates the further administrators that are missing. Returns how to hand over their tokens.
-    fn create_administrators(&self) -> anyhow::Result<String> {
+    async fn create_administrators(&self, session: &CommandSession) -> anyhow::Result<String> {
         let mut handed_over = Vec::new();
         for name in &self.install.administrators[1..] {
-            match self.query(&words(["user", "show", name]))? {
-                Ok(_) => continue,
-                Err(failure) if failure.is(Reason::PrincipalNotFound) => {}
-                Err(failure) => return Err(failure.into_error()),
+            if names::find_principal(session, name).await?.is_some() {
+                continue;
             }
             let file = format!("shares/for-{name}.token");
-            self.run(&words([
-                "token",
-                "create",
-                "--user",
-                name,
-                "--role",
-                "administrator",
-                "--token-out",
-                &file,
-            ]))?;
+            let mut create = words(["token", "create", "--user", name]);
+            create.extend(words(["--role", "administrator", "--token-out", &file]));
+            self.run(&create, Some(session)).await?;
             handed_over.push(format!(
                 "Give {} to {name}, who replaces it by a token that you have never seen:\n  \
                  strongroom --token-file for-{name}.token token renew --token-out {name}.token\n",
@@ -409,14 +410,13 @@ impl Setup<'_> {
     }
 
     /// Compares the cluster with `[install]`, as `apply --check` does.
-    fn compare(&self) -> anyhow::Result<Progress> {
-        let mut check = words(["apply", "--dry-run", &self.path.display().to_string()]);
+    async fn compare(&self, file: &File, token: &Token) -> anyhow::Result<Progress> {
         // Only an operator may read the nodes' settings.
-        if self.folder.join("pki/operator-key.pem").exists() {
-            check.extend(words(["--profile", "operator"]));
-        }
-        let mut result = self.query(&check)?.map_err(StepFailure::into_error)?;
-        let comparison: InstallComparison = serde_json::from_value(result["install"].take())?;
+        let profile = self.folder.join("pki/operator-key.pem").exists().then_some("operator");
+        let session = self.connect(profile, Some(token))?;
+        let caller = session.call(WhoAmIRequest {}).await?;
+        let comparison = InstallComparison::of(file, &self.folder, &session, &caller).await?;
+        let comparison = comparison.unwrap_or_default();
         comparison.print_notes();
         let export = format!(
             "export STRONGROOM_CLIENT_CONFIG={} STRONGROOM_TOKEN_FILE={}",

@@ -2,6 +2,7 @@
 
 use std::{
     fs,
+    io::{self, Write as _},
     ops::{Deref, DerefMut},
     path::PathBuf,
 };
@@ -39,6 +40,19 @@ impl<Props> Site<Props> {
     /// The JSON output of an administrator's command, which must succeed.
     pub(crate) fn json(&self, line: &str) -> Value {
         self.shell().run_json(&Vec::from_iter(line.split(' '))).unwrap().output
+    }
+
+    /// The exit code and JSON output of a command that can read the administrator's token only
+    /// once, from a pipe.
+    pub(crate) fn json_with_piped_token(&self, shell: &CliRunner<'_>, line: &str) -> (i32, Value) {
+        let (reader, mut writer) = io::pipe().unwrap();
+        writer.write_all(self.cluster.init_secrets().administrator_token.as_bytes()).unwrap();
+        drop(writer);
+        let arguments =
+            Vec::from_iter(line.split(' ').chain(["--json", "--token-file=/dev/stdin"]));
+        let output = shell.command(&arguments).unwrap().stdin(reader).output().unwrap();
+        let printed = serde_json::from_slice(&output.stdout);
+        (output.status.code().unwrap(), printed.unwrap_or_else(|_| panic!("{output:?}")))
     }
 
     /// A file in the folder in which commands run.

@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{
     commands::{
-        EXIT_SUCCESS, ServerCommand, cancel_ceremony,
+        EXIT_SUCCESS, ServerCommand, StepRunner, cancel_ceremony,
         changes::{
             print_change_history_warnings,
             steps::{self, Step},
@@ -36,8 +36,7 @@ use crate::{
     },
     connect::CommandSession,
     environment::Environment,
-    global_args::GlobalArgs,
-    output::{Output, printable},
+    output::printable,
     shares::{ShareInputArgs, confirm_on_terminal},
 };
 
@@ -124,7 +123,8 @@ impl RestoreArgs {
 pub(crate) async fn run(
     args: RestoreArgs,
     session: CommandSession,
-    (global, environment): (&GlobalArgs, &Environment),
+    environment: &Environment,
+    runner: &dyn StepRunner,
     serve: impl FnOnce(ServerCommand) -> anyhow::Result<u8>,
 ) -> anyhow::Result<u8> {
     match &args.step {
@@ -182,7 +182,7 @@ pub(crate) async fn run(
     } else {
         ceremony::restore_keys(&session, &args, &keys, &shares).await?
     };
-    let plan = offer_changes(&comparison, &args, output, global).await?;
+    let plan = offer_changes(&comparison, &args, &session, runner).await?;
 
     let losses = &comparison.losses;
     let is_complete = restored.left_out.is_empty()
@@ -237,21 +237,21 @@ fn show_missing_keys(
 async fn offer_changes(
     comparison: &TimelineComparison,
     args: &RestoreArgs,
-    output: Output,
-    global: &GlobalArgs,
+    session: &CommandSession,
+    runner: &dyn StepRunner,
 ) -> anyhow::Result<Vec<Step>> {
     let Some(changes) = &comparison.changes else { return Ok(Vec::new()) };
     let mut plan =
         Vec::from_iter(changes.steps_after_key_restore().into_iter().map(Step::from_other_branch));
     print_change_history_warnings(&changes.history);
     let heading = "\nThese steps repeat the other side's changes. Check who made each:";
-    steps::print_steps(output, heading, &plan)?;
+    steps::print_steps(session.output, heading, &plan)?;
     let can_ask = !args.yes && args.allow.is_empty() && io::stdin().is_terminal();
     let asks = can_ask
         && !plan.is_empty()
         && confirm_on_terminal(&[], "\nGo through the steps one by one?")?;
     steps::collect_consent(&mut plan, asks, &args.allow)?;
-    steps::execute(&mut plan, output, global).await?;
+    steps::execute(&mut plan, session, runner).await?;
     if !asks && args.allow.is_empty() && !plan.is_empty() {
         eprintln!("\nNo step has run. To run some, repeat this command with --allow ID,ID.");
     }

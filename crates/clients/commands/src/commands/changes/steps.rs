@@ -1,26 +1,24 @@
 //! Shows the steps of a plan, collects a person's consent, and runs them.
 //!
-//! Each step is an ordinary command in a process of its own, so it needs the same rights and
-//! approvals as if a person had typed it.
+//! Each step is an ordinary command, so it needs the same rights and approvals as if a person had
+//! typed it.
 
 use std::{
     collections::BTreeSet,
-    ffi::OsString,
     io::{self, IsTerminal as _},
-    process::Stdio,
 };
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use data_encoding::HEXLOWER;
 use serde::Serialize;
-use serde_json::Value;
+
 use sha2::{Digest as _, Sha256};
 use strongroom_admin_workflows::{history::PlannedStep, shell::ShellCommand};
-use strongroom_operations::Reason;
-use tokio::{io::AsyncWriteExt as _, process::Command};
 
 use crate::{
-    global_args::GlobalArgs,
+    commands::StepRunner,
+    connect::CommandSession,
+    failure::CommandFailure,
     output::{Output, printable},
     progress::with_spinner,
     shares::confirm_on_terminal,
@@ -166,9 +164,10 @@ pub(crate) fn collect_consent(
 /// again for as long as any succeeds.
 pub(crate) async fn execute(
     steps: &mut [Step],
-    output: Output,
-    global: &GlobalArgs,
+    session: &CommandSession,
+    runner: &dyn StepRunner,
 ) -> anyhow::Result<()> {
+    let output = session.output;
     let mut has_progress = true;
     while std::mem::take(&mut has_progress) {
         let mut has_failure = false;
@@ -177,7 +176,8 @@ pub(crate) async fn execute(
         {
             let Some(command) = &step.runnable else { continue };
             step.outcome =
-                with_spinner(output, "running the steps", run_command(command, global)).await?;
+                with_spinner(output, "running the steps", run_command(command, session, runner))
+                    .await;
             has_progress |= has_failure && step.outcome == Outcome::Done;
             has_failure |= matches!(step.outcome, Outcome::Failed(_));
         }
@@ -198,51 +198,17 @@ pub(crate) async fn execute(
     Ok(())
 }
 
-/// Runs one command of this program with the caller's connection, and returns what it reported.
-async fn run_command(command: &ShellCommand, global: &GlobalArgs) -> anyhow::Result<Outcome> {
-    let mut process = Command::new(std::env::current_exe()?);
-    process
-        .arg("--output=json")
-        .args(command.program_arguments())
-        .envs(connection_variables(global));
-    if global.token_file.is_some() {
-        process.env_remove("STRONGROOM_TOKEN");
+/// Runs one command with the caller's session, and returns what became of it.
+async fn run_command(
+    command: &ShellCommand,
+    session: &CommandSession,
+    runner: &dyn StepRunner,
+) -> Outcome {
+    let arguments = Vec::from_iter(command.program_arguments().map(str::to_owned));
+    let result = runner.run_step(&arguments, command.standard_input(), Some(session)).await;
+    let Err(failure) = result.map_err(CommandFailure::from) else { return Outcome::Done };
+    match failure.pending_change_id() {
+        Some(id) => Outcome::Waiting(id.to_owned()),
+        None => Outcome::Failed(failure.message),
     }
-    process.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
-    let mut child = process.spawn().context("can't start a step")?;
-    if let Some(mut input) = child.stdin.take() {
-        // A command that fails early does not read its input, and reports why itself.
-        let _ = input.write_all(command.standard_input().as_bytes()).await;
-    }
-    let finished = child.wait_with_output().await?;
-    if finished.status.success() {
-        return Ok(Outcome::Done);
-    }
-    // Notes can precede the JSON document of the error.
-    let text = String::from_utf8_lossy(&finished.stderr);
-    let document = text.rfind("\n{").map_or(&*text, |start| &text[start..]);
-    let error = serde_json::from_str::<Value>(document).unwrap_or_default()["error"].take();
-    Ok(match error["metadata"]["change_id"].as_str() {
-        Some(id) if error["reason"] == Reason::ApprovalRequired.text() => {
-            Outcome::Waiting(id.to_owned())
-        }
-        _ => Outcome::Failed(error["message"].as_str().unwrap_or(text.trim()).to_owned()),
-    })
-}
-
-/// Returns the variables that stand for the caller's connection flags. Some commands give a flag such
-/// as `--ca` a further meaning.
-fn connection_variables(global: &GlobalArgs) -> impl Iterator<Item = (&'static str, OsString)> {
-    let GlobalArgs { address, ca, cert, key, token_file, profile, timeout, output: _, json: _ } =
-        global.clone();
-    let variables = [
-        ("STRONGROOM_ADDRESS", (!address.is_empty()).then(|| address.join(",").into())),
-        ("STRONGROOM_CA", ca.map(Into::into)),
-        ("STRONGROOM_CERT", cert.map(Into::into)),
-        ("STRONGROOM_KEY", key.map(Into::into)),
-        ("STRONGROOM_TOKEN_FILE", token_file.map(Into::into)),
-        ("STRONGROOM_PROFILE", profile.map(Into::into)),
-        ("STRONGROOM_TIMEOUT", timeout.map(|seconds| seconds.to_string().into())),
-    ];
-    variables.into_iter().filter_map(|(name, value)| Some((name, value?)))
 }

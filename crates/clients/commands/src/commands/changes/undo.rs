@@ -11,7 +11,8 @@ use super::{
     steps::{Step, collect_consent, confirm_plan, execute, print_steps},
 };
 use crate::{
-    commands::EXIT_SUCCESS, connect::CommandSession, global_args::GlobalArgs,
+    commands::{EXIT_SUCCESS, StepRunner},
+    connect::CommandSession,
     progress::with_spinner,
 };
 
@@ -42,7 +43,7 @@ pub(super) struct UndoArgs {
 pub(super) async fn run(
     args: UndoArgs,
     session: &CommandSession,
-    global: &GlobalArgs,
+    runner: &dyn StepRunner,
 ) -> anyhow::Result<u8> {
     let (output, request) = (session.output, args.filter.into_request()?);
     let history = History::read(session, request.clone(), usize::MAX);
@@ -60,7 +61,7 @@ pub(super) async fn run(
             confirm_plan(&steps, question)?;
         }
         collect_consent(&mut steps, !args.yes, &args.allow)?;
-        execute(&mut steps, output, global).await?;
+        execute(&mut steps, session, runner).await?;
         let check =
             with_spinner(output, "checking the result", history.remaining_steps(session, request));
         remaining = check

@@ -1,7 +1,7 @@
 //! Extracts the users and credentials to lock out from whatever the operator has at hand:
 //! arguments, pasted lines and files.
 
-use std::{io, path::Path};
+use std::path::Path;
 
 use anyhow::{Context as _, ensure};
 use data_encoding::BASE64URL_NOPAD;
@@ -118,7 +118,7 @@ impl LockOutTargets {
     /// Adds the certificates, tokens and access keys that a file contains. Fails if it has none.
     fn add_file(&mut self, path: &Path) -> anyhow::Result<()> {
         let bytes = if path == Path::new("-") {
-            files::read_bounded(io::stdin().lock(), CREDENTIAL_FILE_BYTES_MAX)?
+            files::read_bounded(crate::stdio::stdin(), CREDENTIAL_FILE_BYTES_MAX)?
         } else {
             files::read_bounded(files::open(path)?, CREDENTIAL_FILE_BYTES_MAX)?
         };

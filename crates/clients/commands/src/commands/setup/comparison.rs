@@ -14,7 +14,7 @@ use strongroom_client::{
     Code, Error,
     proto::{
         GetDebugFilesRequest, ListMembersRequest, ListUsersRequest, Member, MemberChange, Role,
-        SealStatusResponse, User,
+        SealStatusResponse, User, WhoAmIResponse,
     },
 };
 use strongroom_operations::Reason;
@@ -37,14 +37,14 @@ const ARN_SETTINGS: [(&str, usize); 3] =
     [("cluster.partition", 1), ("cluster.region", 3), ("cluster.account", 4)];
 
 /// How a cluster differs from `[install]`.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Default, Serialize)]
 pub(crate) struct InstallComparison {
     differences: Vec<Difference>,
     /// What could not be compared, each with the reason.
     not_compared: Vec<String>,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize)]
 struct Difference {
     message: String,
     /// The command that removes the difference, or begins to. `None` if only the file can change.
@@ -53,13 +53,12 @@ struct Difference {
 
 impl InstallComparison {
     /// Compares the cluster with the table of `file`, which is in `folder`. Returns `None` if the
-    /// file has no such table. `caller_arn` and `region` are from `WhoAmI`.
+    /// file has no such table.
     pub(crate) async fn of(
         file: &File,
         folder: &Path,
         session: &CommandSession,
-        caller_arn: &str,
-        region: &str,
+        caller: &WhoAmIResponse,
     ) -> anyhow::Result<Option<Self>> {
         let Some(install) = &file.install else { return Ok(None) };
         install.check()?;
@@ -76,7 +75,7 @@ impl InstallComparison {
 
         let mut settings = install.stated_settings();
         // A user's ARN has no region.
-        let arn = caller_arn.replacen("::", &format!(":{region}:"), 1);
+        let arn = caller.arn.replacen("::", &format!(":{}:", caller.region), 1);
         comparison.compare_arn(&mut settings, &arn);
         comparison.compare_nodes(&settings, session).await;
 

@@ -1,8 +1,6 @@
 //! `strongroom unsealer remove`: removes an unsealer, with a warning if the shares may not be able
 //! to replace it.
 
-use std::io::{self, IsTerminal as _};
-
 use anyhow::{Context as _, ensure};
 use serde_json::json;
 use strongroom_client::proto::{NodeState, RemoveUnsealerRequest, SealStatusResponse};
@@ -12,7 +10,7 @@ use crate::{
     connect::{CommandSession, on_first_available_node},
     output::printable,
     progress::with_spinner,
-    shares,
+    shares, stdio,
     times::unix_ms,
 };
 
@@ -33,7 +31,7 @@ pub(super) async fn run(session: &CommandSession, name: &str, yes: bool) -> anyh
              is lost when the nodes restart. First let each holder run `strongroom share verify`."
         );
         eprintln!("{danger}");
-        if !yes && io::stdin().is_terminal() {
+        if !yes && stdio::is_stdin_terminal() {
             let agrees = shares::confirm_on_terminal(&[danger], "Remove it anyway?")
                 .context("can't ask: confirm with --yes")?;
             ensure!(agrees, "the unsealer was not removed");

@@ -83,7 +83,11 @@ mod extended {
         let wanted =
             steps.iter().filter(|it| it["id"].is_string() && !it.to_string().contains("backdoor"));
         let ids = Vec::from_iter(wanted.map(|it| it["id"].as_str().unwrap())).join(",");
-        let resumed = as_operator(&format!("{restore} {doomed} --yes --allow {ids}"));
+        let (code, resumed) = rehearsal.json_with_piped_token(
+            &rehearsal.shell().as_operator(),
+            &format!("{restore} {doomed} --yes --allow {ids}"),
+        );
+        assert_eq!(code, 0, "{resumed:#}");
         assert_eq!(resumed["key_ids"], json!([doomed]));
         for blob in &blobs {
             assert!(rehearsal.decrypts(blob).await, "{resumed:#}");

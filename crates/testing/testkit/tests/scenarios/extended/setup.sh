@@ -57,7 +57,8 @@ strongroom health --wait 60
 mv shares/administrator-token.txt safe.token
 expect 1 "--token-file" setup cluster.toml
 expect 1 "rekey begin" setup cluster.toml --repeat-init
-expect 0 "The cluster is set up" setup cluster.toml --token-file safe.token
+# A pipe gives its token only once, and this run has several steps.
+expect 0 "The cluster is set up" setup cluster.toml --token-file <(cat safe.token)
 export STRONGROOM_CLIENT_CONFIG=pki/client.toml STRONGROOM_TOKEN_FILE=safe.token
 expect 0 "Nothing to change" apply --check cluster.toml --profile operator
 

@@ -88,3 +88,34 @@ async fn an_undo_waits_for_the_second_person_and_can_be_repeated() {
     assert_eq!(site.undo_all(&filter).1["steps"], json!([]));
     site.finish().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn steps_use_the_token_that_the_undo_has_read_from_a_pipe() {
+    let site = Site::new("undo-pipe").await;
+    site.aliased_key("orders").await;
+    site.write("first.json", document(&allow("kms:Encrypt")));
+    site.write("second.json", document(&allow("kms:Decrypt")));
+    site.run_all(&["policy put shop first.json"]);
+    // The step that puts the policy back reads it from its own standard input.
+    site.make_mistakes(&["policy put shop second.json", "key disable orders", "group create new"]);
+    site.run_all(&["group add new bob"]);
+
+    let undo = "changes undo --since 1h --by bob";
+    let (_, plan) = site.json_and_code(&format!("{undo} --dry-run"));
+    let ids = plan["steps"].as_array().unwrap().iter().filter_map(|step| step["id"].as_str());
+    let line = format!("{undo} --yes --allow {}", Vec::from_iter(ids).join(","));
+    let (code, result) = site.json_with_piped_token(&site.shell(), &line);
+    let step = |words: &str| {
+        let mut steps = result["steps"].as_array().unwrap().iter();
+        steps.find(|step| step["command"].to_string().contains(words)).expect(words)
+    };
+    assert_eq!(step("policy put")["state"], "done", "{result:#}");
+    assert_eq!(step("key enable")["state"], "done", "{result:#}");
+    site.shell().expect_output("policy show shop", 0, "kms:Encrypt");
+
+    // A step that fails has the message of the same command, run alone.
+    let (_, alone) = site.json_and_code("group delete new");
+    assert_eq!((code, &step("group delete")["state"]), (3, &json!("failed")), "{result:#}");
+    assert_eq!(step("group delete")["detail"], alone["error"]["message"], "{alone:#}");
+    site.finish().await;
+}
