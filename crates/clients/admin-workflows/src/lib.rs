@@ -27,6 +27,7 @@ mod search;
 pub mod shares;
 pub mod shell;
 pub mod teams;
+pub mod units;
 pub mod unmatched;
 
 use strongroom_operations::Reason;

@@ -1,6 +1,7 @@
 //! Parsing and formatting of points in time and of durations.
 
-use jiff::{SpanRelativeTo, Timestamp};
+use jiff::Timestamp;
+pub use strongroom_admin_workflows::units::{span_seconds, span_text, time_text};
 
 /// A point in time, in Unix milliseconds.
 ///
@@ -48,38 +49,6 @@ pub(crate) fn unix_ms() -> u64 {
     u64::try_from(Timestamp::now().as_millisecond()).unwrap_or(0)
 }
 
-/// Parses a span such as `90s`, `1h 30m` or `30d` into whole seconds, at least one. A day is 24
-/// hours.
-pub(crate) fn span_seconds(text: &str) -> Result<u64, String> {
-    let wrong = || "give a span like 90s, 12h or 30d".to_owned();
-    let span: jiff::Span = text.trim().parse().map_err(|_| wrong())?;
-    let duration = span.to_duration(SpanRelativeTo::days_are_24_hours()).map_err(|_| wrong())?;
-    match u64::try_from(duration.as_secs()) {
-        Ok(seconds) if seconds > 0 => Ok(seconds),
-        _ => Err(wrong()),
-    }
-}
-
-/// Formats Unix milliseconds as RFC 3339 in UTC, to the second. Returns `-` for 0, which means
-/// never.
-pub fn time_text(unix_ms: u64) -> String {
-    let timestamp = i64::try_from(unix_ms).ok().filter(|&ms| ms > 0);
-    match timestamp.map(Timestamp::from_millisecond) {
-        Some(Ok(timestamp)) => timestamp.strftime("%Y-%m-%dT%H:%M:%SZ").to_string(),
-        Some(Err(_)) => unix_ms.to_string(),
-        None => "-".to_owned(),
-    }
-}
-
-/// Formats a span of milliseconds in words, rounded down, such as `3 hours`.
-pub(crate) fn span_text(ms: u64) -> String {
-    let seconds = ms / 1000;
-    let units = [("days", 86_400), ("hours", 3600), ("minutes", 60)];
-    let unit = units.into_iter().find(|(_, length)| seconds >= 2 * length);
-    let (name, length) = unit.unwrap_or(("seconds", 1));
-    format!("{} {name}", seconds / length)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -93,20 +62,6 @@ mod tests {
         assert!(span_seconds("0s").is_err());
         for (text, days) in [("today", 11), ("yesterday", 10), ("1970-01-03", 2)] {
             assert_eq!(parse_time_relative_to(text, now).unwrap().0, days * 86_400_000, "{text}");
-        }
-    }
-
-    #[test]
-    fn a_span_is_told_in_the_largest_unit_of_which_it_has_two() {
-        for (seconds, text) in [
-            (0, "0 seconds"),
-            (119, "119 seconds"),
-            (120, "2 minutes"),
-            (7_199, "119 minutes"),
-            (86_400, "24 hours"),
-            (90 * 86_400 + 5, "90 days"),
-        ] {
-            assert_eq!(span_text(seconds * 1000), text);
         }
     }
 

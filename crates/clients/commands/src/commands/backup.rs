@@ -1,26 +1,24 @@
 //! `strongroom backup`: creates, lists, verifies, schedules and restores backups.
 
-mod catalog;
 mod create;
 pub(crate) mod drill;
 pub(crate) mod key_restore;
-mod leaf_timelines;
+
 mod list;
 pub mod local;
 pub(super) mod location;
+mod point_args;
 mod preview;
 pub(crate) mod remove_branch;
 pub(crate) mod replace_secrets;
-mod replay;
+
 mod restore;
-mod restore_point;
+
 pub(crate) mod schedule;
-mod timelines;
-mod tree;
+
 mod upload;
 mod verify;
 mod verify_location;
-mod writers;
 
 use clap::Subcommand;
 use serde::Serialize;

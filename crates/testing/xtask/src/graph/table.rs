@@ -122,6 +122,11 @@ pub(super) const TABLE: &[ImportRule] = &[
     row("client", &["base", "operations", "files", "cert-identity", "wire", "crypto"], Never(&[])),
     row("admin-workflows", &["base", "operations", "policy", "wire"], Never(&[])),
     row(
+        "restore-plan",
+        &["admin-workflows", "backup-format", "base", "crypto", "storage-targets"],
+        Never(&["clap", "tonic"]),
+    ),
+    row(
         "commands",
         &[
             "storage-targets",
@@ -140,6 +145,7 @@ pub(super) const TABLE: &[ImportRule] = &[
             "net",
             "operations",
             "policy",
+            "restore-plan",
             "ssh",
             "admin-workflows",
         ],

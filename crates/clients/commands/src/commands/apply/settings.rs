@@ -2,15 +2,13 @@
 //! restore counts as different from the file.
 
 use anyhow::ensure;
+use strongroom_admin_workflows::units::{parse_hours, parse_keep_log_hours};
 use strongroom_base::fields::{RISK_NO_BACKUPS, RISK_REASON_RULE, is_risk_reason};
 use strongroom_client::proto::*;
 
 use super::{ApplyPlan, changed_value, file::Cluster};
 use crate::{
-    commands::{
-        audit::retention::parse_size,
-        backup::schedule::{self, parse_hours, parse_keep_log_hours},
-    },
+    commands::{audit::retention::parse_size, backup::schedule},
     connect::on_first_available_node,
     environment::Environment,
     times::span_seconds,

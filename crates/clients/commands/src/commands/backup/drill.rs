@@ -9,15 +9,15 @@ use strongroom_client::{
     Client,
     proto::{AuditPoint, DrillResult, GetBackupScheduleRequest},
 };
+use strongroom_restore_plan::{BackupFeeder, ReplayOutcome, replay_to_restore_point};
 
 use super::{
     EXIT_INCOMPLETE,
-    catalog::BackupCatalog,
     local::{DecryptedCounts, LocalReplayer, LocalRestore},
     location::{BackupLocationArg, StoreArgs},
-    preview::{TRUNCATION_WARNING, print_warning},
-    replay::{BackupFeeder, ReplayOutcome, RestorePointArgs},
-    restore_point, schedule,
+    point_args::RestorePointArgs,
+    preview::{TRUNCATION_WARNING, print_warning, summary_text},
+    schedule,
 };
 use crate::{
     commands::{EXIT_SUCCESS, changes, migration},
@@ -89,16 +89,17 @@ async fn run_restore_drill(
     };
     let began = Instant::now();
     let (location, catalog) =
-        BackupCatalog::open(BackupLocationArg::resolve(&args.place, &args.store, environment)?)
-            .await?;
+        BackupLocationArg::resolve(&args.place, &args.store, environment)?.read_catalog().await?;
     let mut feeder = BackupFeeder {
         location: &location,
         catalog: &catalog,
         replayer: LocalReplayer { restore, shares: &shares },
         allow_unsigned: args.point.allow_unsigned,
-        output,
+        observer: &output,
     };
-    let replayed = restore_point::replay_to_restore_point(&mut feeder, &args.point).await?;
+    let replayed =
+        replay_to_restore_point(&mut feeder, args.point.branch.as_deref(), args.point.until)
+            .await?;
     let replay_seconds = began.elapsed().as_secs_f64();
     if let Some(shortfall) = replayed.shortfall() {
         bail!(shortfall);
@@ -127,7 +128,7 @@ async fn run_restore_drill(
         return output.json(&shown).map(|()| code);
     }
     let DecryptedCounts { keys, key_versions, kmip_objects } = decrypted;
-    output.print_text(replayed.summary_lines().join("\n"))?;
+    output.print_text(summary_text(&replayed))?;
     let verdict = if is_complete {
         "Everything opens"
     } else {

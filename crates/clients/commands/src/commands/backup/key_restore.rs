@@ -2,7 +2,6 @@
 //! 0087 and 0108).
 
 mod ceremony;
-mod search;
 
 use std::{
     collections::BTreeSet,
@@ -10,20 +9,23 @@ use std::{
     io::{self, IsTerminal as _},
 };
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use clap::{Args, Subcommand};
 use serde_json::json;
 use strongroom_base::KeyId;
+use strongroom_client::proto::{ReplayAction, ReplayStep};
+use strongroom_restore_plan::{
+    BackupFeeder, KeySearch, Replayer as _, TimelineComparison, VerifiedTimelines,
+};
 
-use self::{ceremony::KeyCeremony, search::KeySearch};
+use self::ceremony::KeyCeremony;
 use super::{
     EXIT_INCOMPLETE,
-    catalog::BackupCatalog,
-    leaf_timelines::VerifiedTimelines,
+    create::open_backup_stream,
     local::{self, KeyInBackup, LocalReplayer},
     location::{BackupLocationArg, StoreArgs},
+    point_args::RestorePointArgs,
     preview::print_warning,
-    replay::{BackupFeeder, RestorePointArgs, TimelineComparison},
 };
 use crate::{
     commands::{
@@ -37,6 +39,7 @@ use crate::{
     connect::CommandSession,
     environment::Environment,
     output::printable,
+    progress::with_spinner,
     shares::{ShareInputArgs, confirm_on_terminal},
 };
 
@@ -152,15 +155,16 @@ pub(crate) async fn run(
     ceremony::find_receiving_node(&session).await?;
 
     let (location, catalog) =
-        BackupCatalog::open(BackupLocationArg::resolve(from, &args.store, environment)?).await?;
+        BackupLocationArg::resolve(from, &args.store, environment)?.read_catalog().await?;
     let mut feeder = BackupFeeder {
         location: &location,
         catalog: &catalog,
         replayer: LocalReplayer { restore, shares: &[] },
         allow_unsigned: args.point.allow_unsigned,
-        output,
+        observer: &output,
     };
-    let (timelines, branch) = VerifiedTimelines::choose(&mut feeder, &args.point).await?;
+    let (timelines, branch) =
+        VerifiedTimelines::choose(&mut feeder, args.point.branch.as_deref()).await?;
     let notes = catalog.notes.iter().chain(&catalog.failed_listing).chain(&timelines.notes);
     notes.for_each(|note| print_warning(note));
     let mut search = KeySearch { feeder, timelines, branch, until: args.point.until };
@@ -169,11 +173,12 @@ pub(crate) async fn run(
     let (mut comparison, mut missing) = (TimelineComparison::default(), BTreeSet::new());
     if args.missing {
         search.feeder.replayer.shares = &shares;
-        comparison = search.compare_with_cluster(&session).await?;
+        comparison = compare_with_cluster(&mut search, &session).await?;
         search.feeder.replayer.shares = &[];
         missing = show_missing_keys(&comparison, &named)?;
     }
-    let keys = search.decrypt(&named, &missing, &shares).await?;
+    let decrypt = |replayer: &LocalReplayer<'_>, id| replayer.restore.decrypt_key(id, &shares);
+    let keys = search.extract_keys(&named, &missing, decrypt).await?;
     keys.iter()
         .filter(|(id, _)| named.contains(id))
         .for_each(|(id, key)| show_unrestored_settings(*id, key));
@@ -210,6 +215,28 @@ pub(crate) async fn run(
         output.json(&shown)?;
     }
     Ok(if is_complete { EXIT_SUCCESS } else { EXIT_INCOMPLETE })
+}
+
+/// Compares the running cluster with the end of the timeline. A fresh backup, which is not stored,
+/// stands for the cluster.
+async fn compare_with_cluster(
+    search: &mut KeySearch<'_, LocalReplayer<'_>>,
+    session: &CommandSession,
+) -> anyhow::Result<TimelineComparison> {
+    let mut stream = open_backup_stream(session, false).await?;
+    let replayer = &mut search.feeder.replayer;
+    let file = "the cluster's state".to_owned();
+    let step = ReplayStep { action: ReplayAction::File.into(), file, ..<_>::default() };
+    let read = async {
+        replayer.begin().await?;
+        while let Some(bytes) = stream.next().await? {
+            replayer.replay_step(step.clone(), &bytes).await?;
+        }
+        replayer.replay_step(ReplayStep { file_ends: true, ..step }, &[]).await
+    };
+    with_spinner(session.output, "reading the cluster's state", read).await?;
+    let compared = search.feeder.compare(&search.branch).await;
+    compared.context("--missing can't compare: name the keys instead")
 }
 
 /// Prints what the cluster lacks, and returns the keys among that which it has not deleted itself.

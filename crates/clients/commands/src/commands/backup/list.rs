@@ -6,15 +6,13 @@ use anyhow::bail;
 use clap::Args;
 use jiff::Timestamp;
 use serde::Serialize;
+use strongroom_restore_plan::{BackupCatalog, BackupTimeline, ListedBackup, draw_timeline_tree};
 use strongroom_storage_targets::StorageLocation;
 
 use super::{
     EXIT_INCOMPLETE,
-    catalog::BackupCatalog,
     location::{BackupLocationArg, StoreArgs},
     preview::print_warning,
-    timelines::{BackupTimeline, ListedBackup},
-    tree,
 };
 use crate::{
     commands::EXIT_SUCCESS,
@@ -153,7 +151,7 @@ pub(crate) async fn list(
     }
     if catalog.branches.len() > 1 {
         ranges.push(String::new());
-        ranges.extend(tree::draw_timeline_tree(&catalog.branches));
+        ranges.extend(draw_timeline_tree(&catalog.branches));
     }
     listed.extend(catalog.unusable_files.iter().map(|(entry, problem)| BackupListItem {
         name: entry.name.clone(),

@@ -9,10 +9,11 @@ use strongroom_client::proto::{
     BeginKeyRestoreRequest, ListChangesResponse, ListHeldChangesResponse,
     PrepareKeyRestoreResponse, ReplayProgress, ReplayStep,
 };
+pub use strongroom_restore_plan::KeyPresence;
+use strongroom_restore_plan::{KeyFinder, Replayer};
 use strongroom_share_encryption::ShareRecipient;
 use zeroize::Zeroizing;
 
-use super::replay::Replayer;
 use crate::commands::ServerCommand;
 
 /// The numbers of keys, key versions and KMIP objects that were decrypted in a restored state.
@@ -24,16 +25,6 @@ pub struct DecryptedCounts {
     pub key_versions: u64,
     /// The number of KMIP objects that the shares decrypted in the restored state.
     pub kmip_objects: u64,
-}
-
-/// Whether a restored state contains a particular key or KMIP object, and all of its material.
-pub struct KeyPresence {
-    /// Whether the state that was restored from a backup contains the key at all.
-    pub exists: bool,
-    /// Whether the key has all of its material, apart from material that has expired.
-    pub has_all_material: bool,
-    /// The sequence number of the last audit event that deleted the key, or some of its material.
-    pub deleted_by: Option<u64>,
 }
 
 /// A function that encrypts a key from a backup to the receiving node's public key, and returns the
@@ -167,6 +158,12 @@ impl Replayer for LocalReplayer<'_> {
 
     fn later_changes(&mut self) -> anyhow::Result<Option<ListChangesResponse>> {
         if self.shares.is_empty() { Ok(None) } else { self.restore.later_changes(self.shares) }
+    }
+}
+
+impl KeyFinder for LocalReplayer<'_> {
+    fn find_key(&self, id: KeyId) -> anyhow::Result<KeyPresence> {
+        self.restore.find_key(id)
     }
 }
 

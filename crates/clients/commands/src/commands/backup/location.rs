@@ -5,10 +5,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use strongroom_client::proto::ObjectStore;
 use strongroom_files::is_standard_output;
+use strongroom_restore_plan::BackupCatalog;
 use strongroom_storage_targets::{
     BucketUrl, ObjectStoreConfigError, ObjectStoreCredentials, ObjectStoreSettings, StorageLocation,
 };
@@ -196,6 +197,31 @@ impl BackupLocationArg {
         }
         Ok(Self::File(path.to_owned()))
     }
+
+    /// Reads the catalog of the whole location, or of the single backup that is named.
+    pub(super) async fn read_catalog(self) -> anyhow::Result<(StorageLocation, BackupCatalog)> {
+        let (location, name) = match self {
+            Self::Archive { archive, name, .. } => (archive, name),
+            Self::File(path) => {
+                ensure!(path.is_file(), "{} is neither a directory nor a file", path.display());
+                let name = path
+                    .file_name()
+                    .and_then(OsStr::to_str)
+                    .context("the file's name is not UTF-8")?;
+                (parent_directory_location(&path), Some(name.to_owned()))
+            }
+        };
+        let catalog = match name {
+            Some(name) => BackupCatalog::read_one(&location, &name).await?,
+            None => BackupCatalog::read(&location).await?,
+        };
+        Ok((location, catalog))
+    }
+}
+
+/// Returns the directory that contains a backup file, as a backup location.
+pub(super) fn parent_directory_location(file: &Path) -> StorageLocation {
+    StorageLocation::directory(Path::new(".").join(file.with_file_name("")))
 }
 
 #[cfg(test)]

@@ -8,16 +8,17 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::json;
 use strongroom_client::proto::{LostVersion, RestorePreview};
 use strongroom_operations::Operation;
+use strongroom_restore_plan::{
+    BackupCatalog, BackupFeeder, BackupTimeline, CONCURRENT_FILES, Replayer, TimelineComparison,
+    VerifiedTimelines,
+};
 use strongroom_storage_targets::StorageLocation;
 
 use super::{
-    catalog::{BackupCatalog, CONCURRENT_FILES},
-    leaf_timelines::VerifiedTimelines,
     local::{LocalReplayer, LocalRestore},
     location::{BackupLocationArg, StoreArgs},
+    point_args::parse_branch_id,
     preview::{confirm_loss, print_warning},
-    replay::{BackupFeeder, Replayer, TimelineComparison, parse_branch_id},
-    timelines::BackupTimeline,
 };
 use crate::{
     commands::EXIT_SUCCESS,
@@ -75,7 +76,7 @@ pub(crate) async fn run(
         catalog: &catalog,
         replayer: LocalReplayer { restore, shares: &[] },
         allow_unsigned: true,
-        output,
+        observer: &output,
     };
     let timelines =
         VerifiedTimelines::discover(&mut feeder, &catalog.select_cluster(None, Some(id))?).await;

@@ -11,16 +11,15 @@ use anyhow::{Context as _, anyhow, ensure};
 use clap::{Args, builder::ArgPredicate};
 use strongroom_base::{CertificateId, KeyId, KeyVersion};
 use strongroom_files::{pem, write_together};
+use strongroom_restore_plan::{BackupFeeder, ReplayOutcome, replay_to_restore_point};
 use strongroom_storage_targets::name;
 use zeroize::Zeroizing;
 
 use super::{
-    catalog::BackupCatalog,
     local::{BackupWithNewSecrets, LocalReplayer, LocalRestore, NewSecrets},
     location::{BackupLocationArg, StoreArgs},
-    preview::AcceptedLosses,
-    replay::{BackupFeeder, ReplayOutcome, RestorePointArgs},
-    restore_point,
+    point_args::RestorePointArgs,
+    preview::{AcceptedLosses, confirm_restore_point},
     verify::verify_file,
 };
 use crate::{
@@ -106,17 +105,20 @@ pub(crate) async fn run(
     let destination = Destination::prepare(args, &shares::share_file_names(&holders, count))?;
 
     let place = BackupLocationArg::resolve(&args.place, &args.store, environment)?;
-    let (location, catalog) = BackupCatalog::open(place).await?;
+    let (location, catalog) = place.read_catalog().await?;
     let mut feeder = BackupFeeder {
         location: &location,
         catalog: &catalog,
         replayer: LocalReplayer { restore, shares: &old_shares },
         allow_unsigned: args.point.allow_unsigned,
-        output,
+        observer: &output,
     };
-    let replayed = restore_point::replay_to_restore_point(&mut feeder, &args.point).await?;
+    let replayed =
+        replay_to_restore_point(&mut feeder, args.point.branch.as_deref(), args.point.until)
+            .await?;
     let accepted = AcceptedLosses { incomplete: args.allow_incomplete, until: args.yes };
-    replayed.confirm(&catalog, &args.point, accepted, "Go on?").context("nothing was written")?;
+    confirm_restore_point(&replayed, &catalog, &args.point, accepted, "Go on?")
+        .context("nothing was written")?;
 
     let new = NewSecrets {
         shares: count,

@@ -16,14 +16,15 @@ use strongroom_client::{
     limits::RESTORE_BYTES_MAX,
     proto::{ReplayAction, ReplayStep, RestoredCluster},
 };
+use strongroom_restore_plan::{
+    BackupCatalog, BackupFeeder, Replayer as _, more_in_location_warning, replay_to_restore_point,
+};
 use strongroom_storage_targets::{BackupStreamVerifier, StorageLocation};
 
 use super::{
-    catalog::{BackupCatalog, more_in_location_warning, parent_directory_location},
-    location::{BackupLocationArg, StoreArgs},
+    location::{BackupLocationArg, StoreArgs, parent_directory_location},
+    point_args::RestorePointArgs,
     preview::{self, AcceptedLosses},
-    replay::{BackupFeeder, Replayer as _, RestorePointArgs},
-    restore_point,
     upload::RestoreUpload,
     verify::{verify_archived, verify_file},
 };
@@ -214,15 +215,15 @@ async fn restore_from_location(
         catalog: &catalog,
         replayer: upload,
         allow_unsigned: args.point.allow_unsigned,
-        output,
+        observer: &output,
     };
-    let replayed = restore_point::replay_to_restore_point(&mut feeder, &args.point)
-        .await
-        .context("no cluster was formed")?;
+    let replayed =
+        replay_to_restore_point(&mut feeder, args.point.branch.as_deref(), args.point.until)
+            .await
+            .context("no cluster was formed")?;
     let mut upload = feeder.replayer;
     let accepted = AcceptedLosses { incomplete: args.allow_incomplete, until: args.yes };
-    replayed
-        .confirm(&catalog, &args.point, accepted, "Restore?")
+    preview::confirm_restore_point(&replayed, &catalog, &args.point, accepted, "Restore?")
         .context("no cluster was formed")?;
     let form = ReplayStep { action: ReplayAction::Form.into(), ..ReplayStep::default() };
     loop {

@@ -6,7 +6,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use clap::{Args, Subcommand};
-use strongroom_admin_workflows::Calls as _;
+use strongroom_admin_workflows::{
+    Calls as _,
+    units::{parse_hours, parse_keep_log_hours},
+};
 use strongroom_client::Client;
 use strongroom_client::proto::{
     BackupScheduleUpdate, ChangedSetting, GetBackupScheduleRequest, GetBackupScheduleResponse,
@@ -21,7 +24,6 @@ use crate::{
     environment::Environment,
     output::printable,
     progress::{await_change, with_spinner},
-    times::span_seconds,
 };
 
 #[derive(Subcommand)]
@@ -120,23 +122,6 @@ impl ScheduleSettings {
     /// was given.
     fn hold_new_material(&self) -> Option<bool> {
         (self.hold_new_material || self.no_hold_new_material).then_some(self.hold_new_material)
-    }
-}
-
-/// Parses a duration such as `6h` or `1d` into a positive number of whole hours.
-pub(crate) fn parse_hours(text: &str) -> Result<u32, String> {
-    let wrong = || "give whole hours or days, like 6h or 1d".to_owned();
-    let seconds = span_seconds(text).map_err(|_| wrong())?;
-    let whole = u32::try_from(seconds / 3600).ok().filter(|_| seconds % 3600 == 0);
-    whole.filter(|hours| *hours > 0).ok_or_else(wrong)
-}
-
-/// Parses the value of `--keep-log`: whole hours, or `all`, which becomes 0.
-pub(crate) fn parse_keep_log_hours(text: &str) -> Result<u32, String> {
-    if text == "all" {
-        Ok(0)
-    } else {
-        parse_hours(text).map_err(|advice| format!("{advice}, or `all`"))
     }
 }
 
@@ -348,18 +333,4 @@ fn object_store_for_destination(
         bail!("give a prefix, not the name of one backup: the cluster chooses the names");
     }
     args.object_store_for(destination, environment)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_whole_hours_are_a_schedule() {
-        for text in ["90m", "30s", "0h", "soon", ""] {
-            assert!(parse_hours(text).is_err(), "{text}");
-        }
-        assert_eq!(parse_hours("6h"), Ok(6));
-        assert_eq!(parse_hours("2d"), Ok(48));
-    }
 }

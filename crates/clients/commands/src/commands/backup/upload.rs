@@ -7,8 +7,8 @@ use strongroom_client::{
     Error, ErrorKind, Node,
     proto::{ReplayProgress, ReplayStep, RestoreBackupRequest, RestoreBackupResponse},
 };
+use strongroom_restore_plan::Replayer;
 
-use super::replay::Replayer;
 use crate::{connect::CommandSession, progress::with_spinner};
 
 /// The timeout of one restore request. It is long because the last request forms the cluster.

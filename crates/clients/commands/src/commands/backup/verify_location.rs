@@ -8,16 +8,15 @@ use serde_json::json;
 use strongroom_backup_format::{
     BackupPreamble, REPLACED_SECRETS_WARNING, segment::SignedLogSegment,
 };
+use strongroom_restore_plan::{
+    BackupCatalog, BackupFeeder, BackupTimeline, CONCURRENT_FILES, ReplayOutcome, VerifiedTimelines,
+};
 use strongroom_storage_targets::{SegmentError, SegmentFile, SegmentFolder, StorageLocation};
 
 use super::{
     EXIT_INCOMPLETE,
-    catalog::{BackupCatalog, CONCURRENT_FILES},
-    leaf_timelines::VerifiedTimelines,
     local::{LocalReplayer, LocalRestore},
     preview::{TRUNCATION_WARNING, print_warning},
-    replay::{BackupFeeder, ReplayOutcome},
-    timelines::BackupTimeline,
 };
 use crate::{
     commands::EXIT_SUCCESS,
@@ -74,14 +73,14 @@ pub(super) async fn verify_backup_location(
                 catalog: &catalog,
                 replayer: LocalReplayer { restore, shares: &[] },
                 allow_unsigned: true,
-                output,
+                observer: &output,
             };
             let mut found = Vec::new();
             for timelines in catalog.clusters() {
                 let mut verified = VerifiedTimelines::discover(&mut feeder, &timelines).await;
                 let ends = Vec::from_iter(verified.ends().cloned());
                 if ends.len() > 1 {
-                    comparisons.extend(verified.print_comparisons(&mut feeder, &ends).await?);
+                    comparisons.extend(verified.show_comparisons(&mut feeder, &ends).await?);
                 }
                 found.push(verified);
             }

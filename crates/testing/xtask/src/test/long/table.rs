@@ -156,6 +156,7 @@ pub(crate) const ALL: &[LongTest] = &[
             "core/model/src/hold",
             "core/model/src/keys/restore",
             "clients/commands/src/commands/backup",
+            "clients/restore-plan",
         ],
         needs: &[],
     },

@@ -4,25 +4,23 @@
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
-    path::Path,
 };
 
 use anyhow::{Context as _, bail, ensure};
 use futures::{StreamExt as _, stream};
+use strongroom_admin_workflows::units::time_text;
 use strongroom_backup_format::BackupFileHeader;
 use strongroom_storage_targets::{
     BackupHead, ListedFile, SegmentFolder, StorageLocation, StorageLocationError, name,
 };
 
-use super::{
-    location::BackupLocationArg,
+use crate::{
     timelines::{self, BackupTimeline, ListedBackup},
     writers,
 };
-use crate::times::time_text;
 
 /// The number of files that are read or deleted concurrently.
-pub(super) const CONCURRENT_FILES: usize = 8;
+pub const CONCURRENT_FILES: usize = 8;
 /// How many of the newest backups behind delete markers are read. Retention can leave any number of
 /// older ones.
 const DELETED_BACKUPS_MAX: usize = 200;
@@ -30,51 +28,34 @@ const DELETED_BACKUPS_MAX: usize = 200;
 /// The files in a backup location, grouped by timeline. It is built from file names and headers,
 /// and only overlapping log segments are read in full.
 #[derive(Default)]
-pub(super) struct BackupCatalog {
+pub struct BackupCatalog {
     /// The timelines, sorted by cluster history.
-    pub(super) branches: Vec<BackupTimeline>,
+    pub branches: Vec<BackupTimeline>,
     /// The files that are not backups or can't be read, each with the reason.
-    pub(super) unusable_files: Vec<(ListedFile, String)>,
+    pub unusable_files: Vec<(ListedFile, String)>,
     /// Warnings about what else the location contains, or may contain.
-    pub(super) notes: Vec<String>,
+    pub notes: Vec<String>,
     /// Why the location may have files that the catalog lacks: a listing failed or ended early.
-    pub(super) failed_listing: Option<String>,
+    pub failed_listing: Option<String>,
 }
 
 impl BackupCatalog {
-    /// Reads the catalog of a whole backup location, or of a single backup if `location` names one.
-    pub(super) async fn open(
-        location: BackupLocationArg,
-    ) -> anyhow::Result<(StorageLocation, Self)> {
-        let (archive, name) = match location {
-            BackupLocationArg::Archive { archive, name, .. } => (archive, name),
-            BackupLocationArg::File(path) => {
-                ensure!(path.is_file(), "{} is neither a directory nor a file", path.display());
-                let name = path.file_name().and_then(|name| name.to_str());
-                (
-                    parent_directory_location(&path),
-                    Some(name.context("the file's name is not UTF-8")?.to_owned()),
-                )
-            }
-        };
-        let Some(name) = name else {
-            let catalog = Self::read(&archive).await?;
-            return Ok((archive, catalog));
-        };
-        let entry = archive.entries().await?.into_iter().find(|entry| entry.name == name);
+    /// Reads the catalog of the single backup `name`, with a note if its location has more.
+    pub async fn read_one(location: &StorageLocation, name: &str) -> anyhow::Result<Self> {
+        let entry = location.entries().await?.into_iter().find(|entry| entry.name == name);
         let entry = entry.with_context(|| format!("{name} does not exist"))?;
-        let (mut catalog, _) = Self::from_entries(&archive, vec![entry]).await;
+        let (mut catalog, _) = Self::from_entries(location, vec![entry]).await;
         if let Some(branch) = catalog.branches.first() {
             catalog
                 .notes
-                .extend(more_in_location_warning(&archive, &branch.backups[0].header).await);
+                .extend(more_in_location_warning(location, &branch.backups[0].header).await);
         }
-        Ok((archive, catalog))
+        Ok(catalog)
     }
 
     /// Lists all backups and log segments in a location, including those behind delete markers, and
     /// groups them into timelines.
-    pub(super) async fn read(location: &StorageLocation) -> Result<Self, StorageLocationError> {
+    pub async fn read(location: &StorageLocation) -> Result<Self, StorageLocationError> {
         let mut catalog = Self::from_visible_files(location, location.entries().await?).await?;
         match catalog.add_deleted(location).await {
             Ok(()) => {}
@@ -196,21 +177,21 @@ impl BackupCatalog {
     }
 
     /// Returns the name and the problem of each unusable file that is named like a backup.
-    pub(super) fn damaged(&self) -> impl Iterator<Item = (&str, String)> {
+    pub fn damaged(&self) -> impl Iterator<Item = (&str, String)> {
         let named =
             self.unusable_files.iter().filter(|(entry, _)| entry.name.ends_with(name::EXTENSION));
         named.map(|(entry, problem)| (entry.name.as_str(), format!("{}: {problem}", entry.name)))
     }
 
     /// Returns the timelines grouped by the id of their cluster history.
-    pub(super) fn histories(&self) -> BTreeMap<&str, &[BackupTimeline]> {
+    pub fn histories(&self) -> BTreeMap<&str, &[BackupTimeline]> {
         let histories = self.branches.chunk_by(|one, other| one.history == other.history);
         histories.map(|branches| (branches[0].history.as_str(), branches)).collect()
     }
 
     /// Returns the timelines of each cluster, with all its histories. A history without a backup names
     /// no cluster, and counts as one of its own.
-    pub(super) fn clusters(&self) -> Vec<Vec<BackupTimeline>> {
+    pub fn clusters(&self) -> Vec<Vec<BackupTimeline>> {
         let mut clusters = BTreeMap::<_, Vec<_>>::new();
         for (id, timelines) in self.histories() {
             let cluster = newest_backup(timelines).map_or(id, |it| &it.header.cluster);
@@ -221,7 +202,7 @@ impl BackupCatalog {
 
     /// Returns the timelines of one cluster: the one that has this history, or else this branch, or
     /// else the only one. Fails if there is none or the choice is ambiguous.
-    pub(super) fn select_cluster(
+    pub fn select_cluster(
         &self,
         history: Option<&str>,
         branch: Option<&str>,
@@ -248,7 +229,7 @@ impl BackupCatalog {
 
     /// Returns the error for a place in which a person must choose. `advice` is empty, or a sentence
     /// with a space after it.
-    pub(super) fn several_histories_error(&self, advice: &str) -> String {
+    pub(crate) fn several_histories_error(&self, advice: &str) -> String {
         format!(
             "the place has several histories. Name one with --branch. {advice}The newest first: {}",
             self.describe_histories()
@@ -269,7 +250,7 @@ fn newest_backup(history: &[BackupTimeline]) -> Option<&ListedBackup> {
 
 /// Describes a cluster history in a backup location: its id, its newest backup, and the point that
 /// it was restored from.
-pub(super) fn describe_history(branches: &[BackupTimeline]) -> String {
+pub(crate) fn describe_history(branches: &[BackupTimeline]) -> String {
     let id = &branches[0].history;
     let Some(newest) = newest_backup(branches) else {
         return format!("{id} (a log without a backup)");
@@ -288,14 +269,9 @@ pub(super) fn describe_history(branches: &[BackupTimeline]) -> String {
     )
 }
 
-/// Returns the directory that contains a backup file, as a backup location.
-pub(super) fn parent_directory_location(file: &Path) -> StorageLocation {
-    StorageLocation::directory(Path::new(".").join(file.with_file_name("")))
-}
-
 /// Returns a warning if the user named a single backup, but its location has more: a later backup
 /// or log, another timeline, or another history of the cluster.
-pub(super) async fn more_in_location_warning(
+pub async fn more_in_location_warning(
     location: &StorageLocation,
     named: &BackupFileHeader,
 ) -> Option<String> {

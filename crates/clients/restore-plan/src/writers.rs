@@ -14,7 +14,7 @@ use futures::{StreamExt as _, stream};
 use strongroom_backup_format::segment::SegmentHeader;
 use strongroom_storage_targets::{SegmentError, SegmentFile, StorageLocation};
 
-use super::{catalog::CONCURRENT_FILES, timelines::BackupTimeline};
+use crate::{catalog::CONCURRENT_FILES, timelines::BackupTimeline};
 
 /// The parts of a log segment that are needed to compare it with others: its header, its tag and a
 /// hash of each entry.
@@ -31,7 +31,7 @@ type SegmentFingerprints = BTreeMap<SegmentFile, SegmentFingerprint>;
 
 /// Splits a timeline into one for each cluster that wrote its log segments. The results share the
 /// backups, because only a replay can tell whose they are.
-pub(super) async fn split_by_writer(
+pub(crate) async fn split_by_writer(
     location: &StorageLocation,
     timeline: BackupTimeline,
     notes: &mut Vec<String>,

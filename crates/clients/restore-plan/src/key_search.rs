@@ -1,68 +1,51 @@
-//! Finds the keys to restore in the backups, and decrypts them.
+//! Finds the points of the backups from which single keys are restored.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context as _;
 use strongroom_base::KeyId;
-use strongroom_client::proto::{ReplayAction, ReplayStep};
 
 use crate::{
-    commands::backup::{
-        create::open_backup_stream,
-        leaf_timelines::VerifiedTimelines,
-        local::{KeyInBackup, LocalReplayer},
-        preview::print_warning,
-        replay::{BackupFeeder, ReplayOutcome, Replayer as _, RestoreLimit, TimelineComparison},
-        timelines::BackupTimeline,
-    },
-    connect::CommandSession,
-    output::printable,
-    progress::with_spinner,
+    leaf_timelines::VerifiedTimelines,
+    replay::{BackupFeeder, ReplayOutcome, Replayer, RestoreLimit},
+    timelines::BackupTimeline,
 };
 
-/// The search for keys in one timeline of the backups, and in those that lead to it.
-pub(super) struct KeySearch<'a> {
-    pub(super) feeder: BackupFeeder<'a, LocalReplayer<'a>>,
-    pub(super) timelines: VerifiedTimelines,
-    /// The timeline that the arguments select.
-    pub(super) branch: BackupTimeline,
-    /// The point that `--until` selects.
-    pub(super) until: Option<RestoreLimit>,
+/// Whether a restored state contains a particular key or KMIP object, and all of its material.
+pub struct KeyPresence {
+    /// Whether the state that was restored from a backup contains the key at all.
+    pub exists: bool,
+    /// Whether the key has all of its material, apart from material that has expired.
+    pub has_all_material: bool,
+    /// The sequence number of the last audit event that deleted the key, or some of its material.
+    pub deleted_by: Option<u64>,
 }
 
-impl KeySearch<'_> {
-    /// Compares the running cluster with the end of the timeline. A fresh backup, which is not stored,
-    /// stands for the cluster.
-    pub(super) async fn compare_with_cluster(
-        &mut self,
-        session: &CommandSession,
-    ) -> anyhow::Result<TimelineComparison> {
-        let mut stream = open_backup_stream(session, false).await?;
-        let replayer = &mut self.feeder.replayer;
-        let file = "the cluster's state".to_owned();
-        let step = ReplayStep { action: ReplayAction::File.into(), file, ..<_>::default() };
-        let read = async {
-            replayer.begin().await?;
-            while let Some(bytes) = stream.next().await? {
-                replayer.replay_step(step.clone(), &bytes).await?;
-            }
-            replayer.replay_step(ReplayStep { file_ends: true, ..step }, &[]).await
-        };
-        with_spinner(session.output, "reading the cluster's state", read).await?;
-        self.feeder
-            .compare(&self.branch)
-            .await
-            .context("--missing can't compare: name the keys instead")
-    }
+/// A replayer that can look into the state that it has restored.
+pub trait KeyFinder: Replayer {
+    /// Looks for a key or KMIP object. This needs no shares.
+    fn find_key(&self, id: KeyId) -> anyhow::Result<KeyPresence>;
+}
 
-    /// Decrypts the keys. One replay serves all `missing` ones, and the `named` ones that are whole at the
-    /// selected point.
-    pub(super) async fn decrypt(
+/// The search for keys in one timeline of the backups, and in those that lead to it.
+pub struct KeySearch<'a, R> {
+    pub feeder: BackupFeeder<'a, R>,
+    pub timelines: VerifiedTimelines,
+    /// The timeline that the arguments select.
+    pub branch: BackupTimeline,
+    /// The point that `--until` selects.
+    pub until: Option<RestoreLimit>,
+}
+
+impl<R: KeyFinder> KeySearch<'_, R> {
+    /// Replays to each key's point, and there calls `extract` for it. One replay serves all `missing`
+    /// keys, and the `named` ones that are whole at the selected point.
+    pub async fn extract_keys<T>(
         &mut self,
         named: &BTreeSet<KeyId>,
         missing: &BTreeSet<KeyId>,
-        shares: &[&str],
-    ) -> anyhow::Result<BTreeMap<KeyId, KeyInBackup>> {
+        extract: impl Fn(&R, KeyId) -> anyhow::Result<T>,
+    ) -> anyhow::Result<BTreeMap<KeyId, T>> {
         let mut keys = BTreeMap::new();
         let mut deleted = Vec::new();
         let first = self.timelines.leading_to(&self.branch, self.until);
@@ -75,15 +58,19 @@ impl KeySearch<'_> {
         for id in named.union(missing) {
             match &replayed {
                 Some(replayed) if !named.contains(id) || self.is_found(*id, replayed)? => {
-                    keys.insert(*id, self.feeder.replayer.restore.decrypt_key(*id, shares)?);
+                    keys.insert(*id, extract(&self.feeder.replayer, *id)?);
                 }
                 _ => deleted.push(*id),
             }
         }
-        replayed.iter().filter(|_| !keys.is_empty()).for_each(print_source);
+        replayed
+            .iter()
+            .filter(|_| !keys.is_empty())
+            .for_each(|replayed| self.show_source(replayed));
         for id in deleted {
-            print_source(&self.replay_to_last_point_with(id).await?);
-            keys.insert(id, self.feeder.replayer.restore.decrypt_key(id, shares)?);
+            let replayed = self.replay_to_last_point_with(id).await?;
+            self.show_source(&replayed);
+            keys.insert(id, extract(&self.feeder.replayer, id)?);
         }
         Ok(keys)
     }
@@ -96,7 +83,7 @@ impl KeySearch<'_> {
     ) -> anyhow::Result<ReplayOutcome> {
         let replayed = self.feeder.restore(branch, until, &[]).await?;
         for problem in replayed.problems.iter().chain(&replayed.warnings) {
-            print_warning(&format!("the place may have further versions: {problem}"));
+            self.feeder.observer.warn(&format!("the place may have further versions: {problem}"));
         }
         Ok(replayed)
     }
@@ -104,18 +91,18 @@ impl KeySearch<'_> {
     /// Returns whether the last replay has the key with all its material, or at the selected point. If so,
     /// warns if other points have more of it.
     fn is_found(&self, id: KeyId, replayed: &ReplayOutcome) -> anyhow::Result<bool> {
-        let presence = self.feeder.replayer.restore.find_key(id)?;
+        let presence = self.feeder.replayer.find_key(id)?;
         if !(presence.has_all_material || (presence.exists && self.until.is_some())) {
             return Ok(false);
         }
         if let Some(event) = presence.deleted_by {
             let before = event.saturating_sub(1);
-            print_warning(&format!(
+            self.feeder.observer.warn(&format!(
                 "event {event} deleted material of {id}. To look before it, give --until {before}"
             ));
         }
         if replayed.preview.lost_versions.iter().any(|lost| lost.key_id == id.to_string()) {
-            print_warning(&format!("later points have further versions of {id}"));
+            self.feeder.observer.warn(&format!("later points have further versions of {id}"));
         }
         Ok(true)
     }
@@ -133,13 +120,14 @@ impl KeySearch<'_> {
             if self.is_found(id, &replayed)? {
                 return Ok(replayed);
             }
-            let presence = self.feeder.replayer.restore.find_key(id)?;
+            let presence = self.feeder.replayer.find_key(id)?;
             if presence.exists && (incomplete.is_none() || is_before_deletion) {
                 incomplete = Some((branch.clone(), until));
             }
             is_before_deletion = presence.deleted_by.is_some();
             if let Some(event) = presence.deleted_by {
-                eprintln!("Looking before the deletion in audit event {event}.");
+                let line = format!("Looking before the deletion in audit event {event}.");
+                self.feeder.observer.show(&line);
             }
             // The deletion's audit event may be pruned. In that case, try each earlier backup.
             let records = presence.deleted_by.or_else(|| {
@@ -151,15 +139,17 @@ impl KeySearch<'_> {
         let (branch, until) = incomplete.with_context(|| format!(
             "{id} is not in these backups. Check the id, or name another backup, --branch or --until"
         ))?;
-        print_warning(&format!("no point of these backups has all the material of {id}"));
+        self.feeder
+            .observer
+            .warn(&format!("no point of these backups has all the material of {id}"));
         self.feeder.restore(&branch, until, &[]).await
     }
-}
 
-/// Says from which backup and which point the keys come.
-fn print_source(replayed: &ReplayOutcome) {
-    let (backup, point) = (&replayed.backup, replayed.describe_point());
-    eprintln!("{}", printable(&format!("Found in {backup}, restored until {point}.")));
+    /// Says from which backup and which point the keys come.
+    fn show_source(&self, replayed: &ReplayOutcome) {
+        let (backup, point) = (&replayed.backup, replayed.describe_point());
+        self.feeder.observer.show(&format!("Found in {backup}, restored until {point}."));
+    }
 }
 
 /// Returns the number of audit records in the newest backup that has fewer than `records`.

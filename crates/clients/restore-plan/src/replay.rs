@@ -3,61 +3,28 @@
 use std::fmt;
 
 use anyhow::{Context as _, bail, ensure};
-use clap::Args;
+
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use strongroom_admin_workflows::history::LostChanges;
-use strongroom_backup_format::BackupPreamble;
-use strongroom_base::{HistoryId, PlantedBug, planted};
-use strongroom_client::{
-    limits::RESTORE_BYTES_MAX,
-    proto::{
+use strongroom_admin_workflows::{
+    history::LostChanges,
+    units::time_text,
+    v1::{
         AuditPoint, ListChangesResponse, ReplayAction, ReplayProgress, ReplayStep, RestorePreview,
     },
 };
+use strongroom_backup_format::BackupPreamble;
+use strongroom_base::{PlantedBug, limits::RESTORE_BYTES_MAX, planted};
 use strongroom_storage_targets::{SegmentError, StorageLocation, StorageLocationError, name};
 
-use super::{
+use crate::{
     catalog::{BackupCatalog, CONCURRENT_FILES},
-    preview::print_warning,
     timelines::{BackupTimeline, ListedBackup},
 };
-use crate::{
-    output::Output,
-    progress::TransferProgress,
-    times::{parse_point_in_time, time_text},
-};
-
-/// Which point of a place is restored.
-#[derive(Args)]
-pub(super) struct RestorePointArgs {
-    /// Restore only up to this time (2026-11-23T18:00:00Z, or 2h for two hours ago), or up to the
-    /// audit event with this sequence number
-    #[arg(long, value_name = "TIME|EVENT", value_parser = parse_until)]
-    pub(super) until: Option<RestoreLimit>,
-    /// Timeline (branch) to restore, if the backup location has several; `strongroom backup list`
-    /// shows them
-    #[arg(long, value_name = "ID", value_parser = parse_branch_id)]
-    pub(super) branch: Option<String>,
-    /// Accept an unsigned backup, such as one that a sealed node created
-    #[arg(long)]
-    pub(super) allow_unsigned: bool,
-}
-
-impl RestorePointArgs {
-    /// Returns the id of the selected history, or that of the selected timeline. `--branch` takes
-    /// either.
-    pub(super) fn history_and_branch(&self) -> (Option<&str>, Option<&str>) {
-        match self.branch.as_deref() {
-            Some(id) if id.parse::<HistoryId>().is_ok() => (Some(id), None),
-            branch => (None, branch),
-        }
-    }
-}
 
 /// The point at which a restore stops: a Unix time in milliseconds, or the sequence number of the
 /// last audit event to include.
 #[derive(Clone, Copy)]
-pub(super) enum RestoreLimit {
+pub enum RestoreLimit {
     Time(u64),
     Event(u64),
 }
@@ -65,7 +32,7 @@ pub(super) enum RestoreLimit {
 impl RestoreLimit {
     /// Returns `true` if the backup contains nothing after this point, so that the restore can
     /// start from it.
-    pub(super) fn includes(self, backup: &ListedBackup) -> bool {
+    pub(crate) fn includes(self, backup: &ListedBackup) -> bool {
         match self {
             Self::Time(ms) => backup.created_ms() <= ms,
             Self::Event(last) => backup.header.audit_size <= last.saturating_add(1),
@@ -73,34 +40,17 @@ impl RestoreLimit {
     }
 }
 
-/// Parses the id of a backup timeline, as given with `--branch`.
-pub(super) fn parse_branch_id(text: &str) -> Result<String, &'static str> {
-    let id = text.trim().to_ascii_lowercase();
-    if id.is_empty() { Err("give an id that `strongroom backup list` shows") } else { Ok(id) }
-}
-
-/// Parses `--until`, the point at which a restore stops: an audit event's sequence number, or a
-/// time.
-fn parse_until(text: &str) -> Result<RestoreLimit, String> {
-    if let Ok(sequence) = text.trim().parse() {
-        return Ok(RestoreLimit::Event(sequence));
-    }
-    let time = parse_point_in_time(text)
-        .map_err(|advice| format!("{advice}, or an event's sequence number"))?;
-    Ok(RestoreLimit::Time(time.0))
-}
-
 /// The receiver of backup files in a restore: a node, or a temporary database in this process.
-pub(super) trait Replayer {
+pub trait Replayer {
     /// Starts a restore, replacing any unfinished one.
-    async fn begin(&mut self) -> anyhow::Result<()>;
+    fn begin(&mut self) -> impl Future<Output = anyhow::Result<()>>;
     /// Performs one step of a restore, such as applying the piece `data` of a backup or log
     /// segment.
-    async fn replay_step(
+    fn replay_step(
         &mut self,
         step: ReplayStep,
         data: &[u8],
-    ) -> anyhow::Result<ReplayProgress>;
+    ) -> impl Future<Output = anyhow::Result<ReplayProgress>>;
 
     /// Returns the journal's changes that the last compared state has and the restored one lacks, if
     /// this replayer can decrypt them.
@@ -109,41 +59,50 @@ pub(super) trait Replayer {
     }
 }
 
+/// Receives what a person should see while backups are replayed. The texts quote untrusted files.
+pub trait ReplayObserver {
+    /// Begins a pass over a timeline's files, which ends when the result is dropped. The result
+    /// receives the size of each piece that was read or replayed.
+    fn begin_pass(&self) -> Box<dyn Fn(u64)>;
+    fn show(&self, line: &str);
+    fn warn(&self, warning: &str);
+}
+
 /// The outcome of replaying a timeline: the point that was reached, and what lies beyond it.
-pub(super) struct ReplayOutcome {
+pub struct ReplayOutcome {
     /// The id of the cluster history that was replayed.
-    pub(super) history: String,
+    pub history: String,
     /// The id of the timeline that was replayed.
-    pub(super) branch: String,
+    pub branch: String,
     /// The name of the backup that the replay started from.
-    pub(super) backup: String,
+    pub backup: String,
     /// The time, log index and state hash that the replay reached.
-    pub(super) preview: RestorePreview,
+    pub preview: RestorePreview,
     /// Why the replay stopped short of the requested point. Empty if it reached that point.
-    pub(super) problems: Vec<String>,
+    pub problems: Vec<String>,
     /// Other things that the user should know about the backup location.
-    pub(super) warnings: Vec<String>,
+    pub warnings: Vec<String>,
     /// What the replayed timeline has after that point.
-    pub(super) later: TimelineComparison,
+    pub later: TimelineComparison,
     /// What each other end of the tree has, and this replay lacks.
-    pub(super) other_ends: Vec<TimelineComparison>,
+    pub other_ends: Vec<TimelineComparison>,
 }
 
 /// The key versions and changes that the end of a timeline has, and a replay lacks.
 #[derive(Default)]
-pub(super) struct TimelineComparison {
+pub struct TimelineComparison {
     /// The id of that timeline.
-    pub(super) branch: String,
+    pub branch: String,
     /// What the public part of its audit log shows, and the ids of its rows.
-    pub(super) losses: RestorePreview,
+    pub losses: RestorePreview,
     /// The changes according to its journal, if shares were given that decrypt it.
-    pub(super) changes: Option<LostChanges>,
+    pub changes: Option<LostChanges>,
     /// Why `losses` may be incomplete.
-    pub(super) problems: Vec<String>,
+    pub problems: Vec<String>,
 }
 
 impl TimelineComparison {
-    pub(super) fn failed(branch: &str, problem: String) -> Self {
+    pub(crate) fn failed(branch: &str, problem: String) -> Self {
         Self { branch: branch.to_owned(), problems: vec![problem], ..Self::default() }
     }
 }
@@ -151,9 +110,9 @@ impl TimelineComparison {
 /// The error that the log after a backup does not continue it, because another cluster wrote that
 /// log.
 #[derive(Debug)]
-pub(super) struct LogDivergesError {
+pub(crate) struct LogDivergesError {
     /// The name of the backup that the log does not continue.
-    pub(super) backup: String,
+    pub(crate) backup: String,
 }
 
 impl fmt::Display for LogDivergesError {
@@ -175,23 +134,22 @@ struct LogReplayEnd {
 }
 
 /// Reads files from a backup location and feeds them to a replayer.
-pub(super) struct BackupFeeder<'a, R> {
+pub struct BackupFeeder<'a, R> {
     /// The directory or object store from which the backups and log segments are read.
-    pub(super) location: &'a StorageLocation,
+    pub location: &'a StorageLocation,
     /// The inventory of the backup location's files, by timeline.
-    pub(super) catalog: &'a BackupCatalog,
+    pub catalog: &'a BackupCatalog,
     /// The node or temporary database that applies the backup and its log.
-    pub(super) replayer: R,
+    pub replayer: R,
     /// Whether a backup without a signature may be restored (`--allow-unsigned`).
-    pub(super) allow_unsigned: bool,
-    /// The command's output, on which the replay's progress is shown.
-    pub(super) output: Output,
+    pub allow_unsigned: bool,
+    pub observer: &'a dyn ReplayObserver,
 }
 
 impl<R: Replayer> BackupFeeder<'_, R> {
     /// Replays the newest backup before `until`, and then the log after it. The resulting preview
     /// reports which of `points` the restored audit log contains.
-    pub(super) async fn restore(
+    pub async fn restore(
         &mut self,
         branch: &BackupTimeline,
         until: Option<RestoreLimit>,
@@ -203,10 +161,7 @@ impl<R: Replayer> BackupFeeder<'_, R> {
     }
 
     /// Compares the last replay with the final state of the timeline `other`.
-    pub(super) async fn compare(
-        &mut self,
-        other: &BackupTimeline,
-    ) -> anyhow::Result<TimelineComparison> {
+    pub async fn compare(&mut self, other: &BackupTimeline) -> anyhow::Result<TimelineComparison> {
         let catalog = self.catalog;
         self.start_pass(other, None).compare(catalog).await
     }
@@ -223,7 +178,8 @@ impl<R: Replayer> BackupFeeder<'_, R> {
             until,
             allow_unsigned: self.allow_unsigned,
             replayer: &mut self.replayer,
-            transfer: TransferProgress::new(self.output, "replaying", None),
+            observer: self.observer,
+            advance: self.observer.begin_pass(),
             skipped: Vec::new(),
             warnings: Vec::new(),
         }
@@ -242,18 +198,13 @@ struct ReplayPass<'a, R> {
     allow_unsigned: bool,
     /// The node or temporary database that applies the backup and its log.
     replayer: &'a mut R,
-    /// The progress display of the bytes that were read and replayed.
-    transfer: TransferProgress,
+    observer: &'a dyn ReplayObserver,
+    /// Reports bytes that were read or replayed.
+    advance: Box<dyn Fn(u64)>,
     /// The backups that can't be used: the last log index of each, and the reason.
     skipped: Vec<(u64, String)>,
     /// Problems with files in the backup location that don't cut the restore short.
     warnings: Vec<String>,
-}
-
-impl<R> Drop for ReplayPass<'_, R> {
-    fn drop(&mut self) {
-        self.transfer.finish();
-    }
 }
 
 impl<'a, R: Replayer> ReplayPass<'a, R> {
@@ -350,7 +301,7 @@ impl<'a, R: Replayer> ReplayPass<'a, R> {
     ) -> TimelineComparison {
         // A restore does not need the shares of another state, so their absence is only a warning.
         let journal = self.replayer.later_changes().unwrap_or_else(|error| {
-            print_warning(&format!("the changes after this point can't be shown: {error:#}"));
+            self.observer.warn(&format!("the changes after this point can't be shown: {error:#}"));
             None
         });
         let since_ms =
@@ -380,7 +331,7 @@ impl<'a, R: Replayer> ReplayPass<'a, R> {
         for backup in self.branch.backups.iter().rev().filter(|backup| is_wanted(backup)) {
             let name = &backup.entry.name;
             let problem = if backup.is_signed || self.allow_unsigned {
-                match self.location.verify(name, |bytes| self.transfer.advance(bytes)).await {
+                match self.location.verify(name, &self.advance).await {
                     Ok(summary) => return Ok(Some((backup, summary.preamble))),
                     Err(StorageLocationError::Damaged(damage)) => damage.to_string(),
                     Err(error) => {
@@ -531,7 +482,7 @@ impl<'a, R: Replayer> ReplayPass<'a, R> {
             let step =
                 ReplayStep { file_ends: file_ends && pieces.peek().is_none(), ..step.clone() };
             progress = self.replayer.replay_step(step, piece).await?;
-            self.transfer.advance(piece.len() as u64);
+            (self.advance)(piece.len() as u64);
         }
         Ok(progress)
     }

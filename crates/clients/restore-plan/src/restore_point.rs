@@ -1,25 +1,23 @@
 //! Chooses a point in the tree of timelines, and compares it with every end (ADR 0108).
 
 use anyhow::{Context as _, bail, ensure};
+use strongroom_base::HistoryId;
 
-use super::{
+use crate::{
     catalog::describe_history,
     leaf_timelines::VerifiedTimelines,
-    preview::print_warning,
-    replay::{
-        BackupFeeder, ReplayOutcome, Replayer, RestoreLimit, RestorePointArgs, TimelineComparison,
-    },
+    replay::{BackupFeeder, ReplayOutcome, Replayer, RestoreLimit, TimelineComparison},
     timelines::BackupTimeline,
 };
 
 impl VerifiedTimelines {
-    /// Confirms the timelines of the cluster that the arguments select, and returns them with the
-    /// selected one. If a person must choose, prints what each end lacks, and fails.
-    pub(super) async fn choose(
+    /// Confirms the timelines of a cluster, and returns them with the selected one. `named` is the id
+    /// of a history or timeline. If a person must choose, shows what each end lacks, and fails.
+    pub async fn choose(
         feeder: &mut BackupFeeder<'_, impl Replayer>,
-        args: &RestorePointArgs,
+        named: Option<&str>,
     ) -> anyhow::Result<(Self, BackupTimeline)> {
-        let (history, branch) = args.history_and_branch();
+        let (history, branch) = history_and_branch(named);
         let catalog = feeder.catalog;
         let mut timelines = Self::discover(feeder, &catalog.select_cluster(history, branch)?).await;
         if let Some(id) = branch {
@@ -45,7 +43,7 @@ impl VerifiedTimelines {
             let advice = format!("Branch {ids} contains all that the others have. ");
             bail!(catalog.several_histories_error(&advice));
         }
-        timelines.print_comparisons(feeder, &ends).await?;
+        timelines.show_comparisons(feeder, &ends).await?;
         let advice =
             "`strongroom key restore --missing` then brings keys and changes over from the others";
         ensure!(
@@ -60,8 +58,8 @@ impl VerifiedTimelines {
         )
     }
 
-    /// Prints to standard error what each of `ends` lacks, and returns the results.
-    pub(super) async fn print_comparisons(
+    /// Shows what each of `ends` lacks, and returns the results.
+    pub async fn show_comparisons(
         &mut self,
         feeder: &mut BackupFeeder<'_, impl Replayer>,
         ends: &[BackupTimeline],
@@ -73,11 +71,12 @@ impl VerifiedTimelines {
                 Ok(replayed) => {
                     let mut replayed = self.compare_with_ends(feeder, replayed, end, None).await?;
                     replayed.later.problems.append(&mut replayed.problems);
-                    eprintln!("{}\n", replayed.summary_lines().join("\n"));
+                    replayed.summary_lines().iter().for_each(|line| feeder.observer.show(line));
+                    feeder.observer.show("");
                     all.push(replayed);
                 }
                 Err(error) => {
-                    print_warning(&format!("branch {} can't be restored: {error:#}", end.id))
+                    feeder.observer.warn(&format!("branch {} can't be restored: {error:#}", end.id))
                 }
             }
         }
@@ -129,25 +128,26 @@ impl VerifiedTimelines {
     }
 }
 
-/// Replays up to the restore point that the arguments select, and collects everything that the
+/// Replays up to the restore point that `named` and `until` select, and collects everything that the
 /// backup location has beyond that point.
-pub(super) async fn replay_to_restore_point(
+pub async fn replay_to_restore_point(
     feeder: &mut BackupFeeder<'_, impl Replayer>,
-    args: &RestorePointArgs,
+    named: Option<&str>,
+    until: Option<RestoreLimit>,
 ) -> anyhow::Result<ReplayOutcome> {
     let catalog = feeder.catalog;
-    let (mut timelines, chosen) = VerifiedTimelines::choose(feeder, args).await?;
-    let branch = timelines.leading_to(&chosen, args.until).unwrap_or_else(|| chosen.clone());
+    let (mut timelines, chosen) = VerifiedTimelines::choose(feeder, named).await?;
+    let branch = timelines.leading_to(&chosen, until).unwrap_or_else(|| chosen.clone());
     let last = timelines.last_replay.take();
-    let replayed = match last.filter(|last| last.branch == branch.id && args.until.is_none()) {
+    let replayed = match last.filter(|last| last.branch == branch.id && until.is_none()) {
         Some(replayed) => replayed,
-        None => feeder.restore(&branch, args.until, &[]).await?,
+        None => feeder.restore(&branch, until, &[]).await?,
     };
-    let is_named = args.history_and_branch().1.is_some();
-    if !is_named && args.until.is_none() && timelines.unreplayable.contains(&branch.id) {
+    let is_named = history_and_branch(named).1.is_some();
+    if !is_named && until.is_none() && timelines.unreplayable.contains(&branch.id) {
         bail!("{}. A second replay worked: run this again", timelines.notes.join("; "));
     }
-    let mut replayed = timelines.compare_with_ends(feeder, replayed, &branch, args.until).await?;
+    let mut replayed = timelines.compare_with_ends(feeder, replayed, &branch, until).await?;
 
     replayed.warnings.extend(catalog.notes.iter().chain(&timelines.notes).cloned());
     replayed.warnings.extend(branch.delete_marker_warning());
@@ -167,6 +167,14 @@ pub(super) async fn replay_to_restore_point(
         )
     }));
     replayed.warnings.extend(timelines.out_of_date_warning(&chosen));
-    replayed.warnings.iter().for_each(|warning| print_warning(warning));
+    replayed.warnings.iter().for_each(|warning| feeder.observer.warn(warning));
     Ok(replayed)
+}
+
+/// Tells the id of a history from that of a timeline, because people may name either.
+fn history_and_branch(named: Option<&str>) -> (Option<&str>, Option<&str>) {
+    match named {
+        Some(id) if id.parse::<HistoryId>().is_ok() => (Some(id), None),
+        branch => (None, branch),
+    }
 }

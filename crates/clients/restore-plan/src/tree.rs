@@ -1,10 +1,10 @@
 //! Draws the cluster histories and timelines of a backup location as a tree.
 
-use super::timelines::BackupTimeline;
+use crate::timelines::BackupTimeline;
 
 /// Returns the lines of the tree. Each timeline appears below the one that it forked from, or was
 /// restored from.
-pub(super) fn draw_timeline_tree(timelines: &[BackupTimeline]) -> Vec<String> {
+pub fn draw_timeline_tree(timelines: &[BackupTimeline]) -> Vec<String> {
     let mut parents = vec![None; timelines.len()];
     for (child, timeline) in timelines.iter().enumerate() {
         // Headers are untrusted and may form a cycle.

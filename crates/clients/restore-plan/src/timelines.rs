@@ -14,21 +14,21 @@ use strongroom_storage_targets::{
 
 /// A backup in a backup location, of which only the header was read.
 #[derive(Clone)]
-pub(super) struct ListedBackup {
+pub struct ListedBackup {
     /// The backup's file, as the listing of the backup location reports it.
-    pub(super) entry: ListedFile,
-    pub(super) header: Box<BackupFileHeader>,
-    pub(super) is_signed: bool,
+    pub entry: ListedFile,
+    pub header: Box<BackupFileHeader>,
+    pub is_signed: bool,
 }
 
 impl ListedBackup {
-    pub(super) fn created_ms(&self) -> u64 {
+    pub fn created_ms(&self) -> u64 {
         self.header.created_ms()
     }
 
     /// Returns whether the cluster that wrote this backup was recent enough to start a new timeline
     /// at a fork.
-    pub(super) fn supports_timelines(&self) -> bool {
+    pub fn supports_timelines(&self) -> bool {
         const VERSION_WITH_TIMELINES: u32 = 20;
         self.header.cluster_version >= VERSION_WITH_TIMELINES
     }
@@ -37,37 +37,37 @@ impl ListedBackup {
 /// One timeline in a backup location: the backups and log segments that lead to one state of a
 /// cluster. The command line calls it a "branch".
 #[derive(Clone, Default)]
-pub(super) struct BackupTimeline {
+pub struct BackupTimeline {
     /// The id of the cluster history, begun by `init` or a restore, that this timeline belongs to.
-    pub(super) history: String,
+    pub history: String,
     /// The timeline id under which the files are stored.
-    pub(super) folder: String,
+    pub folder: String,
     /// The id shown to users: `folder`, with a suffix if two clusters have written under that id.
-    pub(super) id: String,
+    pub id: String,
     /// The backups, oldest first.
-    pub(super) backups: Vec<ListedBackup>,
-    pub(super) log_segments: SegmentList,
+    pub backups: Vec<ListedBackup>,
+    pub log_segments: SegmentList,
     /// The paths of this timeline's files that were deleted, and are read from behind the object
     /// store's delete markers.
-    pub(super) behind_delete_markers: Vec<String>,
+    pub behind_delete_markers: Vec<String>,
     /// The last log index that is reached without the files behind delete markers, or `None` if the
     /// markers can't be listed.
-    pub(super) visible_through: Option<u64>,
+    pub visible_through: Option<u64>,
     /// The last log index that another timeline of this history shares with this one, and continues
     /// from.
-    pub(super) shared_through: u64,
+    pub shared_through: u64,
     /// The last log index of this timeline from which a restore has begun another history.
-    pub(super) restored_through: u64,
+    pub restored_through: u64,
     /// The timelines that lead to this one, through forks and restores: the `folder` of each, and the
     /// last log index that this one has of it.
-    pub(super) ancestors: Vec<(String, u64)>,
+    pub ancestors: Vec<(String, u64)>,
     /// Whether the timeline was removed: all files that only it has are behind delete markers, and
     /// the location has received a backup since.
-    pub(super) is_removed: bool,
+    pub is_removed: bool,
 }
 
 impl BackupTimeline {
-    pub(super) fn new(history: &str, id: &str) -> Self {
+    pub(crate) fn new(history: &str, id: &str) -> Self {
         Self {
             history: history.to_owned(),
             folder: id.to_owned(),
@@ -79,12 +79,12 @@ impl BackupTimeline {
     /// Returns a copy of this timeline for the files of a second cluster that wrote under the same
     /// id. The new id ends with the start of `digest`, the hexadecimal digest of one of those
     /// files.
-    pub(super) fn copy_for_second_writer(&self, digest: &str) -> Self {
+    pub(crate) fn copy_for_second_writer(&self, digest: &str) -> Self {
         Self { id: format!("{}-{digest:.6}", self.folder), ..self.clone() }
     }
 
     /// Returns a copy with only the files up to the log index `index`.
-    pub(super) fn truncated_to(&self, index: u64) -> Self {
+    pub fn truncated_to(&self, index: u64) -> Self {
         let mut earlier = self.clone();
         earlier.backups.retain(|backup| backup.header.index <= index);
         earlier.log_segments.files.retain(|file| file.last <= index);
@@ -93,37 +93,37 @@ impl BackupTimeline {
 
     /// Returns whether, according to the headers, the log entry `index` of `other` is in this
     /// timeline's past.
-    pub(super) fn should_contain(&self, other: &Self, index: u64) -> bool {
+    pub(crate) fn should_contain(&self, other: &Self, index: u64) -> bool {
         let is_shared = |(folder, last): &(String, u64)| *folder == other.folder && index <= *last;
         self.folder == other.folder || self.ancestors.iter().any(is_shared)
     }
 
     /// Returns whether this timeline has log entries that no other timeline of its history continues,
     /// and was not removed.
-    pub(super) fn is_leaf(&self) -> bool {
+    pub fn is_leaf(&self) -> bool {
         self.last_index() > self.shared_through && !self.is_removed
     }
 
     /// Returns whether this is a leaf that no restore continues either. No other timeline then has all
     /// that this one has.
-    pub(super) fn is_end(&self) -> bool {
+    pub fn is_end(&self) -> bool {
         self.is_leaf() && self.last_index() > self.restored_through
     }
 
     /// Returns the point from which this timeline's history was restored, if it began with a restore.
-    pub(super) fn restored_from(&self) -> Option<&RestoredFrom> {
+    pub(crate) fn restored_from(&self) -> Option<&RestoredFrom> {
         self.backups.last()?.header.restored_from.as_ref()
     }
 
     /// Returns the log index at which this timeline's history began. A restored history has a higher
     /// one than those before it.
-    pub(super) fn history_start(&self) -> u64 {
+    pub(crate) fn history_start(&self) -> u64 {
         self.restored_from().map_or(0, |origin| origin.index)
     }
 
     /// Returns the position of the timeline from which this one's history was restored. A header names
     /// only the history and the log index, so this is `None` if several timelines fit.
-    pub(super) fn find_restored(&self, timelines: &[Self]) -> Option<usize> {
+    pub(crate) fn find_restored(&self, timelines: &[Self]) -> Option<usize> {
         let origin = self.restored_from()?;
         let fits = |it: &Self| {
             it.history == origin.history
@@ -141,32 +141,32 @@ impl BackupTimeline {
     }
 
     /// Returns the highest log index in any of the timeline's files.
-    pub(super) fn last_index(&self) -> u64 {
+    pub fn last_index(&self) -> u64 {
         let of_backups = self.backups.iter().map(|backup| backup.header.index);
         of_backups.chain(self.log_segments.files.iter().map(|file| file.last)).max().unwrap_or(0)
     }
 
     /// Returns the last log index that the segments reach without a gap from the newest backup,
     /// judging by their file names.
-    pub(super) fn last_reachable_index(&self) -> u64 {
+    pub(crate) fn last_reachable_index(&self) -> u64 {
         self.backups
             .last()
             .map_or(0, |newest| self.log_segments.last_reachable_index(newest.header.index))
     }
 
     /// Returns the forks that led to this timeline, oldest first.
-    pub(super) fn forks(&self) -> &[TimelineFork] {
+    pub(crate) fn forks(&self) -> &[TimelineFork] {
         self.backups.last().map_or(&[], |newest| &newest.header.forks)
     }
 
     /// Returns the folder of the backup location that contains this timeline's Raft log segments.
-    pub(super) fn segment_folder<'a>(&self, location: &'a StorageLocation) -> SegmentFolder<'a> {
+    pub fn segment_folder<'a>(&self, location: &'a StorageLocation) -> SegmentFolder<'a> {
         SegmentFolder::new(location, &self.history, &self.folder)
     }
 
     /// Reads and verifies a log segment. If `backup` is given and signed, the segment must be
     /// signed by the same key.
-    pub(super) async fn read_segment(
+    pub async fn read_segment(
         &self,
         location: &StorageLocation,
         backup: Option<&BackupPreamble>,
@@ -187,7 +187,7 @@ impl BackupTimeline {
     }
 
     /// Returns a warning if any of the timeline's files are read from behind delete markers.
-    pub(super) fn delete_marker_warning(&self) -> Option<String> {
+    pub fn delete_marker_warning(&self) -> Option<String> {
         let first = self.behind_delete_markers.first()?;
         let files = match self.behind_delete_markers.len() {
             1 => first.clone(),
@@ -202,7 +202,7 @@ impl BackupTimeline {
 
 /// Determines from the backups' headers how far other timelines continue each timeline, and which
 /// timelines were removed.
-pub(super) fn link_timelines(timelines: &mut Vec<BackupTimeline>) {
+pub(crate) fn link_timelines(timelines: &mut Vec<BackupTimeline>) {
     let mut forks = Vec::new();
     let mut newest_visible_ms = 0;
     for timeline in &*timelines {

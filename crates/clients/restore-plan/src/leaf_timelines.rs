@@ -7,11 +7,12 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use anyhow::{Context as _, bail};
+use strongroom_admin_workflows::v1::{Ancestry, AuditPoint};
 use strongroom_base::{PlantedBug, planted};
-use strongroom_client::proto::{Ancestry, AuditPoint};
+
 use strongroom_storage_targets::{SegmentFile, name};
 
-use super::{
+use crate::{
     replay::{BackupFeeder, LogDivergesError, ReplayOutcome, Replayer, RestoreLimit},
     timelines::BackupTimeline,
 };
@@ -34,22 +35,22 @@ struct AncestryProbe {
 }
 
 /// The timelines of one cluster, as confirmed or discovered by replaying them.
-pub(super) struct VerifiedTimelines {
+pub struct VerifiedTimelines {
     /// All timelines of the cluster, including those that only the replay revealed.
-    pub(super) branches: Vec<BackupTimeline>,
+    pub branches: Vec<BackupTimeline>,
     /// Warnings about files and timelines whose ancestry could not be determined.
-    pub(super) notes: Vec<String>,
+    pub notes: Vec<String>,
     /// The most recent replay, whose state the replayer still holds.
-    pub(super) last_replay: Option<ReplayOutcome>,
+    pub last_replay: Option<ReplayOutcome>,
     /// The ids of the leaf timelines whose replay failed. Their files must not spoil the restore of
     /// another leaf.
-    pub(super) unreplayable: Vec<String>,
+    pub unreplayable: Vec<String>,
 }
 
 impl VerifiedTimelines {
     /// Replays each end of `by_headers`, the timelines according to the headers, and splits off a
     /// new timeline for each file that turns out not to belong.
-    pub(super) async fn discover(
+    pub async fn discover(
         feeder: &mut BackupFeeder<'_, impl Replayer>,
         by_headers: &[BackupTimeline],
     ) -> Self {
@@ -239,24 +240,24 @@ impl VerifiedTimelines {
     }
 
     /// Returns the timelines that no other timeline of their history continues.
-    pub(super) fn leaves(&self) -> impl Iterator<Item = &BackupTimeline> {
+    pub fn leaves(&self) -> impl Iterator<Item = &BackupTimeline> {
         self.branches.iter().filter(|branch| branch.is_leaf())
     }
 
     /// Returns the timelines that no other timeline contains.
-    pub(super) fn ends(&self) -> impl Iterator<Item = &BackupTimeline> {
+    pub fn ends(&self) -> impl Iterator<Item = &BackupTimeline> {
         self.branches.iter().filter(|branch| branch.is_end())
     }
 
     /// Returns the timeline with this id, or an error that lists the existing ones.
-    pub(super) fn find_by_id(&self, id: &str) -> anyhow::Result<&BackupTimeline> {
+    pub fn find_by_id(&self, id: &str) -> anyhow::Result<&BackupTimeline> {
         let ids = || self.branches.iter().map(|it| &*it.id).collect::<Vec<_>>().join(", ");
         let found = self.branches.iter().find(|branch| branch.id == id);
         found.with_context(|| format!("the place has no such branch, but: {}", ids()))
     }
 
     /// Returns `branch` or its nearest ancestor that has a backup from before `until`.
-    pub(super) fn leading_to(
+    pub(crate) fn leading_to(
         &self,
         branch: &BackupTimeline,
         until: Option<RestoreLimit>,
