@@ -5,7 +5,10 @@ use std::{sync::Arc, time::Instant};
 
 use strongroom_base::limits;
 use strongroom_net::{RequestSlot, RequestSlots};
-use strongroom_server_common::budget::{BudgetPermit, ResourceBudget};
+use strongroom_server_common::{
+    body_budget::BodyBudget,
+    budget::{BudgetPermit, ResourceBudget},
+};
 use tonic::Status;
 
 use crate::{
@@ -60,7 +63,7 @@ pub(crate) struct FrontAdmission {
     /// The slots for requests whose message has not fully arrived yet.
     pub(crate) incomplete_requests: RequestSlots,
     /// The budget for buffered request messages.
-    pub(crate) request_bytes: Arc<ResourceBudget>,
+    pub(crate) request_bytes: Arc<BodyBudget>,
     /// The budget for buffered responses.
     pub(crate) response_bytes: Arc<ResourceBudget>,
 }
@@ -89,7 +92,7 @@ impl FrontAdmission {
             health_check_budget: ResourceBudget::new(limits::RESERVED_CALLS_MAX),
             forwarded_stream_budget: ResourceBudget::new(limits::FRONT_STREAMS_MAX),
             public_streams: RequestSlots::new(limits::FRONT_STREAMS_MAX),
-            request_bytes: ResourceBudget::new(config.request_bytes),
+            request_bytes: BodyBudget::new(config.request_bytes),
             response_bytes: ResourceBudget::new(config.answer_bytes),
         }
     }

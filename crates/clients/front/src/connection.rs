@@ -10,7 +10,7 @@ use std::{
 
 use strongroom_base::limits;
 use strongroom_net::ConnectInfo;
-use strongroom_server_common::budget::ResourceBudget;
+use strongroom_server_common::body_budget::BodyBudget;
 use tokio::sync::Notify;
 
 use crate::source_addresses::SourceAddress;
@@ -23,7 +23,7 @@ pub(crate) struct CallerConnection {
     /// The limits and counters of the caller's source address.
     pub(crate) source: Arc<SourceAddress>,
     /// This connection's budget for buffered request messages.
-    pub(crate) request_bytes: Arc<ResourceBudget>,
+    pub(crate) request_bytes: Arc<BodyBudget>,
     opened_at: Instant,
     requests_in_flight: AtomicUsize,
     /// When the last request ended, in milliseconds since `opened_at`.
@@ -41,7 +41,7 @@ impl CallerConnection {
         let connection = Arc::new(Self {
             info,
             source,
-            request_bytes: ResourceBudget::new(limits::FRONT_CONNECTION_BYTES_MAX),
+            request_bytes: BodyBudget::new(limits::FRONT_CONNECTION_BYTES_MAX),
             opened_at: now,
             requests_in_flight: AtomicUsize::new(0),
             last_request_ended_ms: AtomicU64::new(0),

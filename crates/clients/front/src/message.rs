@@ -4,16 +4,11 @@
 //! byte that says whether it is compressed, then four bytes of length, big endian. The rest passes
 //! through.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{future::poll_fn, pin::Pin, sync::Arc, task::Poll, time::Instant};
 
 use bytes::{Bytes, BytesMut};
-use http_body::Body;
-use http_body_util::BodyExt as _;
-use strongroom_net::RequestSlots;
-use strongroom_server_common::budget::{BudgetPermit, ResourceBudget};
+use http_body::{Body, Frame};
+use strongroom_server_common::body_budget::{BodyBudget, BodyPermit};
 use tonic::Status;
 
 use crate::errors;
@@ -22,8 +17,6 @@ use crate::errors;
 const PREFIX_BYTES: usize = 5;
 /// The initial capacity of a message buffer. Most messages fit.
 const INITIAL_BUFFER_BYTES: usize = 1024;
-/// How long to wait for an evicted incomplete request to free its memory before checking again.
-const EVICTION_WAIT: Duration = Duration::from_millis(1);
 
 /// A complete request message, including its prefix. It counts against the byte budgets until it is
 /// dropped.
@@ -32,7 +25,7 @@ pub(crate) struct BufferedMessage {
     /// The request's whole message, as the front forwards it to a node.
     bytes: Bytes,
     /// Counts the buffer against the byte limits of the whole front and of the caller's connection.
-    _byte_permits: [BudgetPermit; 2],
+    _byte_permits: [BodyPermit; 2],
 }
 
 impl BufferedMessage {
@@ -68,9 +61,8 @@ pub(crate) enum RequestFraming {
 
 /// Reads a whole message of at most `bytes_max` bytes, not counting its prefix.
 ///
-/// The buffer counts against two `budgets`: the front's total, and the connection's. Bytes that are
-/// only announced don't count. If the total has no room, the oldest incomplete request in
-/// `incomplete_requests` is evicted, which may be this one.
+/// The buffer counts against two `budgets`: the connection's, and the front's total. Bytes that are
+/// only announced don't count. While this waits for data, another request can evict it.
 ///
 /// # Errors
 ///
@@ -79,17 +71,15 @@ pub(crate) async fn read_message<B>(
     mut body: B,
     framing: RequestFraming,
     bytes_max: usize,
-    budgets: [&Arc<ResourceBudget>; 2],
-    incomplete_requests: &RequestSlots,
+    budgets: [&Arc<BodyBudget>; 2],
 ) -> Result<BufferedMessage, Status>
 where
     B: Body<Data = Bytes> + Unpin,
 {
-    let mut permits = budgets.map(ResourceBudget::empty_permit);
+    let mut permits = budgets.map(BodyBudget::empty_permit);
     let mut buffer = BytesMut::new();
-    while let Some(frame) = body.frame().await {
-        // If the connection or the stream broke, nobody will read this error.
-        let Ok(data) = frame.map_err(|_| errors::malformed_message())?.into_data() else { break };
+    while let Some(frame) = next_frame(&mut body, &mut permits).await? {
+        let Ok(data) = frame.into_data() else { break };
         let length = buffer.len() + data.len();
         if length > bytes_max + PREFIX_BYTES {
             return Err(errors::message_too_large(bytes_max));
@@ -97,15 +87,8 @@ where
         if length > buffer.capacity() {
             let capacity = length.max(buffer.capacity() * 2).max(INITIAL_BUFFER_BYTES);
             let more = capacity - buffer.capacity();
-            let [of_all, of_connection] = &mut permits;
-            if !of_connection.grow(more) {
+            if !permits.iter_mut().all(|permit| permit.grow(more, Instant::now())) {
                 return Err(errors::overloaded("request bytes"));
-            }
-            while !of_all.grow(more) {
-                if !incomplete_requests.evict_oldest(Instant::now()) {
-                    return Err(errors::overloaded("request bytes"));
-                }
-                tokio::time::sleep(EVICTION_WAIT).await;
             }
             // Copy the data, because it shares its memory with the frames around it: a single byte
             // could keep a large buffer alive.
@@ -128,12 +111,36 @@ where
     Ok(BufferedMessage { bytes: buffer.freeze(), _byte_permits: permits })
 }
 
+/// Waits for the next frame of `body`. Fails if the request is evicted from a budget meanwhile.
+async fn next_frame<B>(
+    body: &mut B,
+    permits: &mut [BodyPermit],
+) -> Result<Option<Frame<Bytes>>, Status>
+where
+    B: Body<Data = Bytes> + Unpin,
+{
+    poll_fn(|cx| {
+        if !permits.iter_mut().all(BodyPermit::resume) {
+            return Poll::Ready(Err(errors::overloaded("request bytes")));
+        }
+        let polled = Pin::new(&mut *body).poll_frame(cx);
+        if polled.is_pending() {
+            for permit in permits.iter_mut() {
+                permit.pause(cx.waker(), Instant::now());
+            }
+        }
+        // If the connection or the stream broke, nobody will read this error.
+        polled.map(|frame| frame.transpose().map_err(|_| errors::malformed_message()))
+    })
+    .await
+}
+
 #[cfg(test)]
 mod tests {
     use std::convert::Infallible;
 
-    use http_body::Frame;
     use http_body_util::StreamBody;
+    use tokio_stream::StreamExt as _;
     use tonic_types::StatusExt as _;
 
     use super::*;
@@ -148,27 +155,19 @@ mod tests {
     async fn read_in_parts(
         bytes: &[u8],
         part: usize,
-        budgets: [&Arc<ResourceBudget>; 2],
+        budgets: [&Arc<BodyBudget>; 2],
     ) -> Result<BufferedMessage, String> {
         let frames: Vec<Result<Frame<Bytes>, Infallible>> =
             bytes.chunks(part).map(|part| Ok(Frame::data(Bytes::copy_from_slice(part)))).collect();
         let body = StreamBody::new(tokio_stream::iter(frames));
-        read_message(
-            body,
-            RequestFraming::Grpc,
-            5000,
-            budgets,
-            &RequestSlots::for_short_requests(1),
-        )
-        .await
-        .map_err(|status| {
+        read_message(body, RequestFraming::Grpc, 5000, budgets).await.map_err(|status| {
             status.get_details_error_info().map(|info| info.reason).unwrap_or_default()
         })
     }
 
     #[tokio::test]
     async fn what_is_not_one_whole_message_is_refused() {
-        let budget = ResourceBudget::new(usize::MAX);
+        let budget = BodyBudget::new(usize::MAX);
         let whole = framed(100);
         let twice = [whole.as_slice(), &whole].concat();
         for wrong in [&[][..], &whole[..3], &whole[..50], &twice] {
@@ -180,7 +179,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_message_over_its_bound_is_refused_when_it_is_announced() {
-        let budget = ResourceBudget::new(usize::MAX);
+        let budget = BodyBudget::new(usize::MAX);
         let large = framed(5001);
         let refused = read_in_parts(&large[..PREFIX_BYTES], 16, [&budget, &budget]).await;
         assert_eq!(refused.unwrap_err(), "MESSAGE_TOO_LARGE");
@@ -188,7 +187,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_message_counts_until_it_is_dropped_and_is_refused_without_room() {
-        let (all, own) = (ResourceBudget::new(10_000), ResourceBudget::new(6000));
+        let (all, own) = (BodyBudget::new(10_000), BodyBudget::new(6000));
         for part in [1, 7, 10_000] {
             let message = read_in_parts(&framed(4000), part, [&all, &own]).await.unwrap();
             assert_eq!(message.bytes(), framed(4000));
@@ -197,6 +196,21 @@ mod tests {
             assert_eq!(refused.unwrap_err(), "OVERLOADED");
         }
         assert_eq!((all.held(), own.held()), (0, 0));
+    }
+
+    #[tokio::test]
+    async fn a_stalled_upload_gives_way_at_once_in_either_budget() {
+        let (small, large) = (BodyBudget::new(4000), BodyBudget::new(usize::MAX));
+        for budgets in [[&small, &large], [&large, &small]] {
+            let begun = Bytes::copy_from_slice(&framed(5000)[..4000]);
+            let frames = tokio_stream::once(Ok::<_, Infallible>(Frame::data(begun)));
+            let body = StreamBody::new(frames.chain(tokio_stream::pending()));
+            let mut stalled = Box::pin(read_message(body, RequestFraming::Grpc, 5000, budgets));
+            assert!(futures::poll!(&mut stalled).is_pending());
+            read_in_parts(&framed(100), 200, budgets).await.unwrap();
+            assert_eq!(stalled.await.unwrap_err().code(), tonic::Code::ResourceExhausted);
+            assert_eq!((small.held(), large.held()), (0, 0));
+        }
     }
 
     #[test]

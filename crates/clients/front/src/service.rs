@@ -229,15 +229,9 @@ impl FrontService {
         framing: RequestFraming,
         deadline: Instant,
     ) -> Result<BufferedMessage, Status> {
-        let budgets = [&self.admission.request_bytes, &connection.request_bytes];
-        let incomplete_requests = &self.admission.incomplete_requests;
-        let reading = message::read_message(
-            body,
-            framing,
-            limits::CLIENT_MESSAGE_BYTES_MAX,
-            budgets,
-            incomplete_requests,
-        );
+        let budgets = [&connection.request_bytes, &self.admission.request_bytes];
+        let reading =
+            message::read_message(body, framing, limits::CLIENT_MESSAGE_BYTES_MAX, budgets);
         let mut reading = pin!(reading);
         // Most messages have already arrived, and need no slot for an incomplete request.
         if let Poll::Ready(read) = futures::poll!(reading.as_mut()) {
@@ -247,7 +241,9 @@ impl FrontService {
         let source_slot = connection.source.incomplete_requests.take(None, now);
         let source_slot =
             source_slot.ok_or_else(|| errors::overloaded(INCOMPLETE_REQUESTS_LIMIT))?;
-        let front_slot = incomplete_requests
+        let front_slot = self
+            .admission
+            .incomplete_requests
             .take(None, now)
             .ok_or_else(|| errors::overloaded(INCOMPLETE_REQUESTS_LIMIT))?;
         tokio::select! {

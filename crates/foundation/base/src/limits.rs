@@ -236,6 +236,9 @@ pub const CALLERS_KNOWN_MAX: usize = 16_384;
 /// is most of the memory growth that hostile callers can cause. It allows six of the largest
 /// requests at once, or thousands of typical ones.
 pub const REQUEST_BYTES_IN_FLIGHT_MAX: usize = 24 * 1024 * 1024;
+/// If there is no room for a request's body, bodies that are still incomplete after this time are
+/// dropped for it.
+pub const BODY_ARRIVAL_MS: u64 = 250;
 /// The number of concurrent calls that are reserved for the Seal and Health services, in addition
 /// to other requests, so that operators can still reach a flooded node.
 pub const RESERVED_CALLS_MAX: usize = 64;
@@ -496,7 +499,7 @@ pub const FRONT_REQUEST_BYTES_MAX: usize = 2 * REQUEST_BYTES_IN_FLIGHT_MAX;
 /// Maximum total size of the request messages that a front holds for one connection: three of the
 /// largest messages.
 pub const FRONT_CONNECTION_BYTES_MAX: usize = 3 * CLIENT_MESSAGE_BYTES_MAX;
-/// If a front is out of room, it drops a request whose message is still incomplete after this time.
+/// If a front has too many incomplete requests, it drops the oldest once that has had this time.
 /// Callers that never complete a request therefore can't keep others out.
 pub const FRONT_ARRIVAL_MS: u64 = 250;
 /// Largest response that a front buffers, which it does until the response is complete: a full page

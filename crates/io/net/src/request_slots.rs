@@ -92,22 +92,6 @@ impl RequestSlots {
         Some(RequestSlot(stream))
     }
 
-    /// Evicts the oldest stream, to free some other scarce resource. Returns false if no stream has
-    /// had its minimum time. Must be called within a Tokio runtime.
-    pub fn evict_oldest(&self, now: Instant) -> bool {
-        let mut taken = self.taken.lock();
-        while taken.front().is_some_and(|one| one.eviction_token.strong_count() == 0) {
-            taken.pop_front();
-        }
-        let had_its_time = |oldest: &SlotEntry| {
-            now.saturating_duration_since(oldest.started_at) >= self.hold_time_min
-        };
-        if !taken.front().is_some_and(had_its_time) {
-            return false;
-        }
-        taken.pop_front().map(SlotEntry::evict).is_some()
-    }
-
     /// Returns the number of slots in use.
     #[must_use]
     pub fn count(&self) -> usize {
@@ -175,20 +159,6 @@ mod tests {
         let second = places.take(None, now).unwrap();
         first.ended().await;
         assert!(!second.0.is_cancelled());
-    }
-
-    #[tokio::test]
-    async fn a_place_is_cleared_once_it_had_its_time_the_oldest_first() {
-        let (places, now) =
-            (RequestSlots::new(9).with_hold_time_min(EVICTION_GRACE_PERIOD), Instant::now());
-        let [left, first, second] = [0, 1, 2].map(|_| places.take(None, now).unwrap());
-        drop(left);
-        assert!(!places.evict_oldest(now));
-        assert!(places.evict_oldest(now + EVICTION_GRACE_PERIOD));
-        first.ended().await;
-        assert!(!second.0.is_cancelled());
-        assert!(places.evict_oldest(now + EVICTION_GRACE_PERIOD));
-        assert!(!places.evict_oldest(now + EVICTION_GRACE_PERIOD), "none is left");
     }
 
     #[tokio::test]

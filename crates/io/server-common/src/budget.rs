@@ -82,6 +82,11 @@ impl ResourceBudget {
 }
 
 impl BudgetPermit {
+    /// Returns the amount that this permit holds.
+    pub(crate) fn amount(&self) -> usize {
+        self.amount
+    }
+
     /// Takes `more` from the budget. Returns false, and takes nothing, if that would exceed the
     /// limit.
     #[must_use]

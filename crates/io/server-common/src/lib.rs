@@ -6,6 +6,7 @@
 //! | [`metadata`] | a call's headers: its id, its deadline, what a front forwards |
 //! | [`statuses`] | the form of every gRPC error, and the errors that nodes and fronts share |
 //! | [`budget`] | limits on what is held at a time |
+//! | [`body_budget`] | the limit on request bodies, which stalled uploads can't use up |
 //! | [`token_bucket`] | rate limits |
 //! | [`monitor`] | `/metrics` and `/livez` |
 //! | [`connections`] | the accept loop, and HTTP settings |
@@ -15,6 +16,7 @@
 //! | [`process`] | the async runtime, and signals |
 
 pub mod aws;
+pub mod body_budget;
 pub mod budget;
 pub mod configuration;
 pub mod connections;

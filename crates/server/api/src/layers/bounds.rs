@@ -9,7 +9,10 @@ use strongroom_base::limits;
 use strongroom_net::{
     ConnectInfo, RequestSlot, RequestSlots, UnreadResponseGuard, UnreadResponses,
 };
-use strongroom_server_common::budget::{BudgetPermit, ResourceBudget};
+use strongroom_server_common::{
+    body_budget::BodyBudget,
+    budget::{BudgetPermit, ResourceBudget},
+};
 
 use strongroom_node::monitoring::metrics::NodeLimit;
 
@@ -70,10 +73,10 @@ pub(super) struct CallLimits {
     public_streams: RequestSlots,
     /// The limit on the memory that request bodies hold, except those of seal calls and health
     /// probes.
-    request_bytes: Arc<ResourceBudget>,
+    request_bytes: Arc<BodyBudget>,
     /// The separate limit on the memory that the request bodies of seal calls and health probes
     /// hold.
-    reserved_request_bytes: Arc<ResourceBudget>,
+    reserved_request_bytes: Arc<BodyBudget>,
     /// The limit on the bytes of large responses that their callers have not read yet.
     response_bytes: Arc<ResourceBudget>,
     /// Tracks the responses that callers have not read yet, so that stalled connections can be
@@ -89,8 +92,8 @@ impl Default for CallLimits {
             arriving: RequestSlots::for_short_requests(limits::RESERVED_CALLS_MAX),
             streams: ResourceBudget::new(limits::STREAMS_MAX),
             public_streams: RequestSlots::new(limits::STREAMS_MAX),
-            request_bytes: ResourceBudget::new(limits::REQUEST_BYTES_IN_FLIGHT_MAX),
-            reserved_request_bytes: ResourceBudget::new(limits::RESERVED_BYTES_MAX),
+            request_bytes: BodyBudget::new(limits::REQUEST_BYTES_IN_FLIGHT_MAX),
+            reserved_request_bytes: BodyBudget::new(limits::RESERVED_BYTES_MAX),
             response_bytes: ResourceBudget::new(limits::ANSWER_BYTES_IN_FLIGHT_MAX),
             unread_responses: UnreadResponses::new(Duration::from_millis(limits::ANSWER_STALL_MS)),
         }
@@ -135,7 +138,7 @@ impl CallLimits {
     }
 
     /// Returns the budget that the request bodies of `class` count against.
-    pub(super) fn request_bytes(&self, class: CallClass) -> &Arc<ResourceBudget> {
+    pub(super) fn request_bytes(&self, class: CallClass) -> &Arc<BodyBudget> {
         match class {
             CallClass::Reserved => &self.reserved_request_bytes,
             CallClass::Stream | CallClass::Open | CallClass::Ordinary => &self.request_bytes,
@@ -174,14 +177,13 @@ impl CallLimits {
     /// Returns how often each limit was reached.
     pub(super) fn hits(&self) -> [(NodeLimit, u64); 6] {
         [
-            (NodeLimit::Calls, &self.ordinary_calls),
-            (NodeLimit::ReservedCalls, &self.reserved_calls),
-            (NodeLimit::Streams, &self.streams),
-            (NodeLimit::RequestBytes, &self.request_bytes),
-            (NodeLimit::ReservedBytes, &self.reserved_request_bytes),
-            (NodeLimit::AnswerBytes, &self.response_bytes),
+            (NodeLimit::Calls, self.ordinary_calls.hits()),
+            (NodeLimit::ReservedCalls, self.reserved_calls.hits()),
+            (NodeLimit::Streams, self.streams.hits()),
+            (NodeLimit::RequestBytes, self.request_bytes.hits()),
+            (NodeLimit::ReservedBytes, self.reserved_request_bytes.hits()),
+            (NodeLimit::AnswerBytes, self.response_bytes.hits()),
         ]
-        .map(|(limit, budget)| (limit, budget.hits()))
     }
 }
 
@@ -214,9 +216,11 @@ mod tests {
         assert_eq!(held.len(), limits::REQUESTS_IN_FLIGHT_MAX);
         assert!(begin(&bounds, "/strongroom.v1.Seal/SealNode").is_some());
         assert!(begin(&bounds, "/grpc.health.v1.Health/Check").is_some());
-        let all = bounds.request_bytes(CallClass::Ordinary);
-        let _held = all.take(limits::REQUEST_BYTES_IN_FLIGHT_MAX).unwrap();
-        assert!(bounds.request_bytes(CallClass::Reserved).take(1000).is_some());
+        let mut all = bounds.request_bytes(CallClass::Ordinary).empty_permit();
+        assert!(all.grow(limits::REQUEST_BYTES_IN_FLIGHT_MAX, Instant::now()));
+        assert!(
+            bounds.request_bytes(CallClass::Reserved).empty_permit().grow(1000, Instant::now())
+        );
     }
 
     #[test]

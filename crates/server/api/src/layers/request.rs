@@ -6,6 +6,7 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
+    time::Instant,
 };
 
 use bytes::Bytes;
@@ -15,8 +16,11 @@ use strongroom_base::limits;
 use strongroom_net::{RequestSlot, drain_request_body};
 use strongroom_node::commit::errors;
 use strongroom_operations::Reason;
-use strongroom_server_common::budget::{BudgetPermit, ResourceBudget};
-use strongroom_server_common::transit::TRANSIT_PATH_PREFIX;
+use strongroom_server_common::{
+    body_budget::{BodyBudget, BodyPermit},
+    budget::{BudgetPermit, ResourceBudget},
+    transit::TRANSIT_PATH_PREFIX,
+};
 use tokio_util::sync::WaitForCancellationFutureOwned;
 use tonic::Status;
 
@@ -32,7 +36,7 @@ pub(super) struct RequestAccounting(Mutex<RequestAccountingState>);
 /// What one incoming request holds of the node's limits, and why its body was refused, if it was.
 struct RequestAccountingState {
     /// The memory that the request's body has taken from the node's budget so far.
-    bytes_permit: BudgetPermit,
+    bytes_permit: BodyPermit,
     /// The permit of a reserved call, which is taken only once its request is complete.
     call_permit: Option<BudgetPermit>,
     /// The error with which the request's body was rejected while it arrived, kept so that the
@@ -42,7 +46,7 @@ struct RequestAccountingState {
 
 impl RequestAccounting {
     /// Starts with no bytes counted against `budget`.
-    pub(super) fn new(budget: &Arc<ResourceBudget>) -> Arc<Self> {
+    pub(super) fn new(budget: &Arc<BodyBudget>) -> Arc<Self> {
         let held = RequestAccountingState {
             bytes_permit: budget.empty_permit(),
             call_permit: None,
@@ -108,6 +112,9 @@ impl ReceiveRules {
     }
 }
 
+/// What a body yields next: a frame, an error of its connection, or `None` at its end.
+type NextFrame = Option<Result<Frame<Bytes>, Status>>;
+
 /// A request body that is checked and counted on its way to the decoder.
 pub(super) struct CheckedRequestBody {
     /// The unchecked HTTP body from which the request's frames are read.
@@ -166,7 +173,7 @@ impl CheckedRequestBody {
             // occupy two.
             ReceiveRules::Plain | ReceiveRules::Reserved { .. } => {
                 let bytes = 2 * data.len() + items * limits::REQUEST_ITEM_BYTES;
-                self.accounting.0.lock().bytes_permit.grow(bytes)
+                self.accounting.0.lock().bytes_permit.grow(bytes, Instant::now())
             }
         };
         if fits { Ok(()) } else { Err(errors::overloaded("request bytes")) }
@@ -180,7 +187,8 @@ impl CheckedRequestBody {
             let message = format!("a request can have at most {most} bytes");
             return Err(errors::invalid_message(Reason::MessageTooLarge, &message));
         }
-        let fits = self.accounting.0.lock().bytes_permit.grow(bytes * limits::AWS_BYTES_PER_BYTE);
+        let parsed_bytes = bytes * limits::AWS_BYTES_PER_BYTE;
+        let fits = self.accounting.0.lock().bytes_permit.grow(parsed_bytes, Instant::now());
         if fits { Ok(()) } else { Err(errors::overloaded("request bytes")) }
     }
 
@@ -193,6 +201,19 @@ impl CheckedRequestBody {
             self.accounting.0.lock().call_permit = Some(call_permit);
         }
         Ok(())
+    }
+
+    /// Polls for the next frame. While the caller sends none, another request can evict this one from
+    /// the byte budget, and this fails with the refusal.
+    fn poll_inner(&mut self, cx: &mut Context<'_>) -> Poll<Result<NextFrame, Status>> {
+        if !self.accounting.0.lock().bytes_permit.resume() {
+            return Poll::Ready(Err(errors::overloaded("request bytes")));
+        }
+        let polled = Pin::new(&mut self.inner).poll_frame(cx);
+        if polled.is_pending() {
+            self.accounting.0.lock().bytes_permit.pause(cx.waker(), Instant::now());
+        }
+        polled.map(Ok)
     }
 
     /// Returns whether a public stream has lost its slot, so that reading must stop. Fails if a
@@ -224,13 +245,14 @@ impl Body for CheckedRequestBody {
         let taken = match self.poll_slot_lost(cx) {
             Err(refusal) => Err(refusal),
             Ok(true) => Ok(None),
-            Ok(false) => match ready!(Pin::new(&mut self.inner).poll_frame(cx)) {
-                Some(Err(error)) => return Poll::Ready(Some(Err(error))),
-                Some(Ok(frame)) if frame.is_data() => {
+            Ok(false) => match ready!(self.poll_inner(cx)) {
+                Err(refusal) => Err(refusal),
+                Ok(Some(Err(error))) => return Poll::Ready(Some(Err(error))),
+                Ok(Some(Ok(frame))) if frame.is_data() => {
                     self.accept_frame(&frame).map(|()| Some(frame))
                 }
                 // Drop trailers: they would be treated as metadata, which has already been checked.
-                Some(Ok(_)) | None => self.on_body_complete().map(|()| None),
+                Ok(Some(Ok(_)) | None) => self.on_body_complete().map(|()| None),
             },
         };
         if let Err(refusal) = &taken {
@@ -253,7 +275,6 @@ impl Body for CheckedRequestBody {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Instant;
 
     use http::HeaderMap;
     use http_body_util::{BodyExt as _, Full, StreamBody};
@@ -293,6 +314,36 @@ mod tests {
         assert_eq!(second.take_refusal().unwrap().code(), tonic::Code::ResourceExhausted);
         drop((first, second));
         assert!(request(message(half), &RequestAccounting::new(budget)).collect().await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn stalled_uploads_of_any_protocol_give_way_and_their_readers_are_woken() {
+        const DECRYPT: &str = "/strongroom.v1.Crypto/Decrypt";
+        let transit = format!("{TRANSIT_PATH_PREFIX}Decrypt");
+        // These sizes fill the budget exactly.
+        for (path, bytes) in
+            [(DECRYPT, 1 << 20), ("/aws.kms/Decrypt", 1 << 17), (&transit, 1 << 17)]
+        {
+            let call_limits = CallLimits::default();
+            let read = |body| {
+                let accounting =
+                    RequestAccounting::new(call_limits.request_bytes(CallClass::Ordinary));
+                CheckedRequestBody::new(body, path, ReceiveRules::Plain, accounting).collect()
+            };
+            let mut uploads = tokio::task::JoinSet::new();
+            for _ in 0..12 {
+                let begun = Ok::<_, Status>(Frame::data(message(2_000_000).slice(..bytes)));
+                let frames = tokio_stream::once(begun).chain(tokio_stream::pending());
+                uploads.spawn(read(tonic::body::Body::new(StreamBody::new(frames))));
+            }
+            while call_limits.usage().request_bytes < limits::REQUEST_BYTES_IN_FLIGHT_MAX {
+                assert!(uploads.try_join_next().is_none(), "{path}");
+                tokio::task::yield_now().await;
+            }
+            read(tonic::body::Body::new(Full::new(message(100)))).await.unwrap();
+            let evicted = uploads.join_next().await.unwrap().unwrap().unwrap_err();
+            assert_eq!(evicted.code(), tonic::Code::ResourceExhausted, "{path}");
+        }
     }
 
     #[tokio::test]
