@@ -36,7 +36,7 @@ fn row(event: &Event, single: SingleOperation<'_>) -> String {
     let fields: [&str; _] = [
         &event.sequence.to_string(),
         &time.strftime("%Y-%m-%dT%H:%M:%SZ").to_string(),
-        &event.operation,
+        single.operation,
         single.outcome(),
         single.reason,
         &event.principal_name,

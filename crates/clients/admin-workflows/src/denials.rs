@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use strongroom_operations::{DenialKind, Operation as Op, Reason, stored_text};
+use strongroom_operations::{DenialKind, Operation as Op, Reason, SHORTENED_MARKER, stored_text};
 
 use crate::{Calls, events, names, shell::shell_quote, v1::*};
 
@@ -74,6 +74,10 @@ pub fn with_first_refused_item(mut event: Event) -> Event {
         event.key_id = item.key_id;
         event.reason = item.reason;
         event.encryption_context = item.encryption_context;
+        if item.context_omitted {
+            // Otherwise it would look as if the item had no context, and needed a grant for all data.
+            event.encryption_context.insert(SHORTENED_MARKER.to_owned(), "omitted".to_owned());
+        }
     }
     event
 }
@@ -84,6 +88,11 @@ pub async fn explain<C: Calls>(calls: &C, event: &Event) -> Option<DenialExplana
     let event = &with_first_refused_item(event.clone());
     let cause = event.parameters.get("denial_cause")?.clone();
     if let Some(remedy) = remedy_without_grant(event, denial_kind_of(event, &cause)) {
+        return Some(DenialExplanation { cause, remedy, grant: None });
+    }
+    if event.encryption_context.contains_key(SHORTENED_MARKER) {
+        let remedy = "If the caller should be able to do this, change its policy, or give it a grant. The \
+         event has only a part of the encryption context, so ask the caller for the whole.";
         return Some(DenialExplanation { cause, remedy, grant: None });
     }
     let grant =

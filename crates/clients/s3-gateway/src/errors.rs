@@ -153,7 +153,7 @@ pub(crate) fn from_signature_rejection(rejection: SignatureRejection, is_session
             s3_error!(ExpiredToken, "The session or the signature has expired.")
         }
         SignatureRejection::Throttled => {
-            s3_error!(SlowDown, "Too many of your requests were denied.")
+            s3_error!(SlowDown, "This was refused, like too many of your other recent requests.")
         }
         _ if is_session => s3_error!(InvalidToken, "The session token is not valid."),
         _ => s3_error!(InvalidAccessKeyId, "The access key does not exist, or is not active."),

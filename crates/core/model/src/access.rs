@@ -144,6 +144,9 @@ pub struct AuthenticatedCaller {
     pub(crate) reads: ReadSet,
     /// The original AWS IAM request, if an adapter translated one into this call.
     pub iam_call: Option<Arc<IamCall>>,
+    /// Whether the caller's refusals have used up their budget on the deciding node. A batch then
+    /// leaves refused items out of its audit event. It never affects what is allowed.
+    pub is_over_refusal_budget: bool,
 }
 
 impl AuthenticatedCaller {
@@ -201,7 +204,7 @@ impl AuthenticatedCaller {
         }
     }
 
-    /// Returns the id under which this caller's requests and denials are counted. The holder of an
+    /// Returns the id under which this caller's requests and refusals are counted. The holder of an
     /// identity provider's token is counted under its own id, not that of the role it wants to
     /// assume.
     #[must_use]
@@ -337,6 +340,7 @@ pub(crate) fn authenticate_with_reads(
         address,
         via_service: None,
         iam_call: None,
+        is_over_refusal_budget: false,
         reads,
     }))
 }

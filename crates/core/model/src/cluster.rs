@@ -15,5 +15,6 @@ pub(crate) mod feeds;
 pub(crate) mod log_copy;
 pub(crate) mod maintenance;
 pub(crate) mod members;
+pub(crate) mod refusals;
 pub(crate) mod rekey;
 pub(crate) mod risks;

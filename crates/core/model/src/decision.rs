@@ -100,6 +100,27 @@ impl Decision {
         Revision::decided_at(self.decided_at)
     }
 
+    /// Returns whether the decision is a refusal that needs no commit once its caller's budget for
+    /// refusals is used up.
+    #[must_use]
+    pub fn is_limited_refusal(&self) -> bool {
+        self.event.is_limited
+            && self.additional_events.iter().all(|event| event.is_limited)
+            && self.writes.is_empty()
+            && self.plain_writes.is_empty()
+    }
+
+    /// Returns how many of the `record_bytes` of the decision's audit records count against its caller's
+    /// budget for refusals. For a batch, that is the share of its limited items.
+    #[must_use]
+    pub fn limited_bytes(&self, record_bytes: usize) -> usize {
+        if self.is_limited_refusal() {
+            return record_bytes;
+        }
+        let items = &self.event.items;
+        record_bytes * items.iter().filter(|item| item.is_limited).count() / items.len().max(1)
+    }
+
     /// Marks the decision as having no audit record.
     pub(crate) fn without_audit_record(mut self) -> Self {
         self.is_recorded = false;
@@ -201,6 +222,8 @@ pub(crate) struct DecisionReader<'a> {
     not_after: Option<UnixMillis>,
     /// The alias by which the request named its key, and the key that it resolved to.
     alias: Option<(String, KeyId)>,
+    /// Whether the decision has read key material, which a refusal may therefore say something about.
+    has_read_secret: bool,
     /// Whether the change needs a second person's approval, and whether it has it.
     approval: ApprovalStatus,
     /// Collects what policies said about each action. `None` unless an explanation is wanted, as in
@@ -241,6 +264,7 @@ impl<'a> DecisionReader<'a> {
             reads,
             not_after: caller.expires,
             alias: None,
+            has_read_secret: false,
             approval,
             explanations: None,
             drafts: <_>::default(),
@@ -258,6 +282,7 @@ impl<'a> DecisionReader<'a> {
             reads,
             not_after: None,
             alias: None,
+            has_read_secret: false,
             approval,
             explanations: None,
             drafts: <_>::default(),
@@ -266,7 +291,20 @@ impl<'a> DecisionReader<'a> {
 
     /// Reads a row, and adds it, or its absence, to the read set.
     pub(crate) fn find<T: Row>(&mut self, id: RowId) -> Result<Option<FoundRow<T>>, ReadError> {
-        self.reads.find(self.ctx.rows, id)
+        let found = self.reads.find(self.ctx.rows, id)?;
+        self.has_read_secret |= found.is_some() && RowTable::SECRET.contains(&T::TABLE);
+        Ok(found)
+    }
+
+    /// Returns whether `refusal` is only counted once the caller's budget for refusals is used up. One
+    /// that may come from using key material never is, because it answers a guess about a secret.
+    pub(crate) fn is_limited(&self, refusal: &Refusal) -> bool {
+        refusal.is_denial() || !(self.has_read_secret || refusal.ends_allowed_request())
+    }
+
+    /// Declares that no later refusal depends on the key material that was read so far.
+    pub(crate) fn forget_secret_reads(&mut self) {
+        self.has_read_secret = false;
     }
 
     /// Returns the user or role with this name, even if it was deleted.
@@ -440,6 +478,7 @@ impl<'a> DecisionReader<'a> {
     /// Finishes the decision as a refusal, which its audit event records.
     pub(crate) fn refuse<R>(mut self, event: EventDraft, refusal: Refusal) -> DecisionOutcome<R> {
         let mut event = self.add_alias_to_event(event).refused(&refusal);
+        event.is_limited = self.is_limited(&refusal);
         let mut writes = Vec::new();
         if let ApprovalStatus::Pending(id, rows) =
             mem::replace(&mut self.approval, ApprovalStatus::NotRequired)

@@ -32,6 +32,8 @@ pub enum RefusalClass {
     AlreadyExists,
     /// The current state does not allow the request.
     FailedPrecondition,
+    /// The caller has used up a budget that refills with time.
+    ResourceExhausted,
 }
 
 /// Why an operation was refused.
@@ -74,6 +76,12 @@ pub enum Refusal {
         /// The caller's team, which the message shows in the caller's ARN.
         team: Option<Box<str>>,
     },
+    /// The request, or this item of it, was refused for some other reason, and the caller's refusals
+    /// have used up their budget in the audit log.
+    #[error(
+        "this was refused, like too many other recent calls of this principal; nothing was done"
+    )]
+    DenialLimit,
     /// The key does not exist in this account and region.
     #[error("the key does not exist")]
     KeyNotFound,
@@ -467,6 +475,12 @@ impl Refusal {
     #[must_use]
     pub const fn is_denial(&self) -> bool {
         matches!(self, Self::AccessDenied { .. } | Self::NotAuthorised { .. })
+    }
+
+    /// Returns whether the refusal is the regular end of an allowed request, which always gets its own
+    /// audit event.
+    pub(crate) const fn ends_allowed_request(&self) -> bool {
+        matches!(self, Self::DryRun | Self::ApprovalRequired { .. })
     }
 
     /// Marks a denial as being about a key that does not exist. Only the audit log shows this.

@@ -5,6 +5,8 @@
 //! encrypted and may be pruned. The leaf contains a salted commitment to each.
 
 pub mod facts;
+pub(crate) mod refusal_counts;
+pub(crate) mod shortening;
 pub(crate) mod view;
 
 use std::{
@@ -35,6 +37,8 @@ use crate::{
 
 /// The name of the audit event parameter that holds an alias name.
 pub(crate) const ALIAS_NAME_PARAMETER: &str = "alias_name";
+/// How the names of the audit event parameters begin that identify the caller.
+const CALLER_PARAMETER_PREFIX: &str = "caller_";
 /// The name of the audit event parameter that records that the caller logged in with a client
 /// certificate.
 const CALLER_LOGIN_PARAMETER: &str = "caller_login";
@@ -74,7 +78,7 @@ pub struct AttemptMetadata {
     pub boot_count: u64,
     /// The time by the recording node's clock.
     pub node_time: UnixMillis,
-    /// Further details of the call. `None` if the record has no caller.
+    /// Further details of the call. Without them, the record names no token or certificate either.
     pub details: Option<CallDetails>,
 }
 
@@ -87,6 +91,8 @@ pub struct CallDetails {
     pub method: &'static str,
     /// The encoded request message, reduced to the fields that are recorded.
     pub request: Vec<u8>,
+    /// The SHA-256 of the recorded request, if `request` has only a part of its entries.
+    pub request_sha256: Vec<u8>,
     /// Additional parameters for the audit event.
     pub notes: Vec<(&'static str, String)>,
 }
@@ -131,6 +137,14 @@ pub struct EventDraft {
     pub(crate) parameters: BTreeMap<String, String>,
     /// The original caller's address, if a gateway relayed the request.
     address: Option<IpAddr>,
+    /// The id of the caller's certificate, if the event is not recorded as part of its call.
+    certificate: Option<CertificateId>,
+    /// Whose budget pays for the event, if it is a refusal.
+    accountable: Option<PrincipalId>,
+    /// Whether the event is a refusal that is only counted once its caller's budget is used up.
+    pub(crate) is_limited: bool,
+    /// The refused items of a batch that are only counted, each with its position in the request.
+    pub(crate) left_out_items: Vec<(usize, EventItemDraft)>,
 }
 
 /// The audit data for one item of a batch request, or for one side of a `ReEncrypt`.
@@ -146,6 +160,10 @@ pub struct EventItemDraft {
     pub context: Arc<Context>,
     /// The digest of the signed message, if the key is set to record digests.
     pub message_digest: Option<String>,
+    /// Whether the item is a refusal that is only counted once its caller's budget is used up.
+    pub(crate) is_limited: bool,
+    /// In an event of `CountRefusals`: the operation that was refused, and how often.
+    pub(crate) counted: Option<(Operation, u64)>,
 }
 
 impl EventItemDraft {
@@ -157,6 +175,8 @@ impl EventItemDraft {
             reason: None,
             context: Arc::clone(context),
             message_digest: None,
+            is_limited: false,
+            counted: None,
         }
     }
 }
@@ -166,6 +186,7 @@ impl EventDraft {
     pub(crate) fn by_caller(caller: &AuthenticatedCaller, operation: Operation) -> Self {
         let draft = Self {
             principal: Some(caller.principal.clone()),
+            accountable: Some(caller.accountable_id()),
             ..Self::new(operation.kind(), operation)
         };
         let draft = match &caller.iam_call {
@@ -228,6 +249,10 @@ impl EventDraft {
             facts: Vec::new(),
             parameters: BTreeMap::new(),
             address: None,
+            certificate: None,
+            accountable: None,
+            is_limited: false,
+            left_out_items: Vec::new(),
         }
     }
 
@@ -254,6 +279,14 @@ impl EventDraft {
     /// Sets the items of a batch request, in request order.
     pub(crate) fn items(self, items: Vec<EventItemDraft>) -> Self {
         Self { items, ..self }
+    }
+
+    /// Sets the items and their number, and the event's key if they all have the same one.
+    pub(crate) fn with_batch_items(self, items: Vec<EventItemDraft>) -> Self {
+        let first_key = items.first().and_then(|item| item.key);
+        let common_key = first_key.filter(|_| items.iter().all(|item| item.key == first_key));
+        let count = u32::try_from(items.len()).expect("bounded by BATCH_ITEMS_MAX");
+        self.key(common_key).with_item_count(count).items(items)
     }
 
     /// Adds a public fact, which goes into the leaf. It replaces any fact with the same name.
@@ -283,7 +316,8 @@ impl EventDraft {
     /// Marks the event as refused. A refusal for lack of permission makes it a denial event.
     pub(crate) fn refused(self, refusal: &Refusal) -> Self {
         let kind = if refusal.is_denial() { AuditEventKind::Denial } else { self.kind };
-        Self { kind, ..self.refused_for(refusal.reason()) }.with_denial_cause(refusal)
+        let is_limited = !refusal.ends_allowed_request();
+        Self { kind, is_limited, ..self.refused_for(refusal.reason()) }.with_denial_cause(refusal)
     }
 
     /// Adds the cause and kind of a refusal, if that refusal is a denial.
@@ -330,6 +364,27 @@ impl EventDraft {
         self.outcome
     }
 
+    /// Returns the principal whose budget pays for the event if it is a refusal, or `None` if it has
+    /// no authenticated caller.
+    #[must_use]
+    pub fn accountable_id(&self) -> Option<PrincipalId> {
+        self.accountable
+    }
+
+    /// Returns whether the event records that a caller was refused, rather than a success or a failure
+    /// of the cluster's own work. Such an event has only the beginning of each long field.
+    #[must_use]
+    pub fn is_refused_call(&self) -> bool {
+        self.outcome != LeafOutcome::Success
+            && (self.has_caller() || self.kind == AuditEventKind::Denial)
+    }
+
+    /// Returns the positions in a batch request of the refused items that the event leaves out.
+    #[must_use]
+    pub fn left_out_positions(&self) -> BTreeSet<usize> {
+        self.left_out_items.iter().map(|(position, _)| *position).collect()
+    }
+
     /// Returns the items' keys other than the event's main key, sorted and without duplicates.
     fn further_keys(&self) -> Vec<KeyId> {
         let keys = self.items.iter().filter_map(|item| item.key);
@@ -373,6 +428,8 @@ pub(crate) fn build_audit_record(
     metadata: &AttemptMetadata,
     salt: [u8; 16],
 ) -> PlaintextAuditRecord {
+    let shortened = draft.with_refusals_shortened();
+    let draft = &*shortened;
     let name = draft.principal.as_ref().map_or("", |principal| principal.name.as_str());
     let mut body = store::AuditBody {
         salt: salt.to_vec(),
@@ -390,9 +447,10 @@ pub(crate) fn build_audit_record(
     };
     if let Some(details) = &metadata.details {
         body.token_id = draft.token.map(|id| id.as_bytes().to_vec()).unwrap_or_default();
-        body.certificate_id = details.certificate.map(|id| id.0);
+        body.certificate_id = details.certificate.or(draft.certificate).map(|id| id.0);
         if grpc_method_of(draft.operation) == Some(details.method) {
             body.request.clone_from(&details.request);
+            body.request_sha256.clone_from(&details.request_sha256);
         }
         let notes = details.notes.iter().map(|(name, value)| store::ContextPair {
             key: (*name).to_owned(),
@@ -401,6 +459,7 @@ pub(crate) fn build_audit_record(
         body.parameters.extend(notes);
         body.parameters.sort_by(|one, other| one.key.cmp(&other.key));
     }
+    shortening::omit_contexts_of_refused_items(&mut body.items);
     shrink_body_to_fit(&mut body);
     let commitments = LeafCommitments {
         context: commit(
@@ -529,5 +588,7 @@ fn to_stored_audit_item(item: &EventItemDraft, salt: &[u8; 16]) -> store::AuditI
         context: to_stored_context(&item.context),
         message_digest: item.message_digest.clone().unwrap_or_default(),
         context_commitment: commit(salt, &item.context.canonical_bytes()).to_vec(),
+        operation: item.counted.map_or(0, |(operation, _)| operation.number().into()),
+        count: item.counted.map_or(0, |(_, count)| count),
     }
 }

@@ -175,6 +175,7 @@ pub use cluster::maintenance::{
 pub use cluster::members::{
     DesiredMember, DesiredMemberList, MemberChange, change_members, remove_dead_member,
 };
+pub use cluster::refusals::record_refusal_counts;
 pub use cluster::rekey::{rekey_token_digest, replace_root_key};
 pub use cluster::risks::{
     ChecklistSettings, accept_risk, name_if_can_use_any_key, read_checklist_settings,
@@ -182,6 +183,8 @@ pub use cluster::risks::{
 };
 pub use decision::{Decision, DecisionOutcome, PlainChange, ReadOutcome, RowChange};
 pub use errors::{FieldProblem, LastAdministratorRisk, QuotaKind, Refusal, RefusalClass};
+pub use events::refusal_counts::RefusalCounts;
+pub use events::shortening::shorten_text;
 pub use events::view::{EventItemView, EventView, PrivateEventView};
 pub use events::{AttemptMetadata, CallDetails, EventDraft, EventItemDraft, facts, grpc_method_of};
 pub use keys::aliases::{

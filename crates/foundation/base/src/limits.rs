@@ -374,12 +374,14 @@ pub const SHARE_PEERS_MAX: usize = 4096;
 /// Maximum number of ceremony events that a node stores durably while there is no quorum. Later
 /// events of the same kind are added to the count of the last one.
 pub const CEREMONY_BACKLOG_MAX: usize = 256;
-/// The rate at which one node records a single principal's denied requests in the audit log.
-pub const DENIALS_PER_SECOND: u32 = 50;
-/// The burst of denied requests above the rate that one node records for a single principal.
-pub const DENIALS_BURST: u32 = 200;
-/// Maximum number of principals whose denied requests one node counts at once.
-pub const DENIAL_PRINCIPALS_MAX: usize = 16_384;
+/// How many bytes a second one principal's refused calls may add to the audit log through one node.
+/// That is about 50 ordinary denials. Further ones are only counted.
+pub const REFUSAL_BYTES_PER_SECOND: u32 = 32 * 1024;
+/// How many bytes one principal's refused calls may add to the audit log in a burst.
+pub const REFUSAL_BYTES_BURST: u32 = 256 * 1024;
+/// Maximum number of principals that have their own budget for refusals on one node at once.
+/// Further ones share one.
+pub const REFUSAL_PRINCIPALS_MAX: usize = 16_384;
 /// Maximum number of keys that an unsealed node summarises in memory for searches and metrics, at
 /// 68 bytes each and 136 MB in total. If there are more, each search reads the remaining ones
 /// again, and no counts are reported.

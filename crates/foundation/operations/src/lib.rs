@@ -24,6 +24,10 @@ pub use reason::Reason;
 pub use role::Role;
 pub use table::Operation;
 
+/// The key that marks an encryption context, or the parameters, as shortened in the audit event of a
+/// refusal. Its value has the digest of the whole.
+pub const SHORTENED_MARKER: &str = "strongroom:shortened";
+
 /// The category of an audit event. The numbers are a stored format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]

@@ -116,7 +116,7 @@ reasons! {
     Unauthenticated = 128, "UNAUTHENTICATED";
     /// The caller lacks the permission for this request.
     AccessDenied = 129, "ACCESS_DENIED";
-    /// Too many denials of this principal in a short time.
+    /// The call was refused, and its principal's refusals have used up their budget in the audit log.
     DenialLimit = 130, "DENIAL_LIMIT";
     /// The change would leave the cluster without an administrator.
     LastAdministrator = 131, "LAST_ADMINISTRATOR";

@@ -1032,6 +1032,10 @@ operations! {
     // No policy is enough: the decision also requires the fixed role.
     AcceptTime = 385: Ceremony, Kms, [Upkeep], NoKey,
         roles(ADMINISTRATOR, [AcceptRisk]), any_node("Cluster/AcceptTime", Changes);
+
+    /// A node records how many calls of one principal it refused without an event of their own.
+    CountRefusals = 386: Administration, Kms, [Upkeep], NoKey,
+        CLUSTER, NO_CALL;
 }
 
 /// The calls that are not recorded in the audit log.

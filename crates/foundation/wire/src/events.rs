@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use strongroom_operations::{DenialKind, Operation, Reason};
+use strongroom_operations::{DenialKind, Operation, Reason, SHORTENED_MARKER};
 
 use crate::v1::Event;
 
@@ -12,6 +12,8 @@ use crate::v1::Event;
 pub struct SingleOperation<'a> {
     /// The index among the event's items, or `None` for a whole event.
     pub item: Option<usize>,
+    /// The operation's name. It is the event's, except for a count of `CountRefusals`.
+    pub operation: &'a str,
     /// The UUID of the key, or an empty string.
     pub key_id: &'a str,
     /// The key version, or 0 if there is none.
@@ -20,9 +22,10 @@ pub struct SingleOperation<'a> {
     pub reason: &'a str,
     /// The encryption context.
     pub context: &'a BTreeMap<String, String>,
-    /// False if the encryption context could not be stored or read.
+    /// False if the encryption context was shortened, or could not be stored or read.
     pub is_context_known: bool,
-    /// How many operations this stands for: more than one for `GenerateDataKeys`.
+    /// How many operations this stands for: more than one for `GenerateDataKeys` and
+    /// `CountRefusals`.
     pub count: u64,
     /// The digest of the signed message. Empty unless the key records digests.
     pub message_digest: &'a str,
@@ -33,15 +36,19 @@ impl<'a> SingleOperation<'a> {
     #[must_use]
     pub fn from_whole_event(event: &'a Event) -> Self {
         let is_batch = single_operation_name(&event.operation) != event.operation;
+        let counted = event.detail.get("count").filter(|_| is_refusal_counts(event));
+        let counted = counted.and_then(|count| count.parse().ok());
         Self {
             item: None,
+            operation: &event.operation,
             key_id: &event.key_id,
             key_version: event.key_version,
             reason: &event.reason,
             context: &event.encryption_context,
-            is_context_known: event.complete,
+            is_context_known: event.complete
+                && !is_shortened(&event.encryption_context, &event.reason),
             message_digest: event.parameters.get("message_digest").map_or("", String::as_str),
-            count: if is_batch { event.item_count.max(1).into() } else { 1 },
+            count: if is_batch { event.item_count.max(1).into() } else { counted.unwrap_or(1) },
         }
     }
 
@@ -62,18 +69,45 @@ impl<'a> SingleOperation<'a> {
 /// match. `ReEncrypt` has one for the source and one for the destination.
 pub fn single_operations(event: &Event) -> impl Iterator<Item = SingleOperation<'_>> {
     let matched = event.items.iter().enumerate().filter(|(_, item)| !item.unmatched);
-    let items = matched.map(|(idx, item)| SingleOperation {
-        item: Some(idx),
-        key_id: &item.key_id,
-        key_version: item.key_version,
+    let items = matched.map(|(idx, item)| {
         // If one side of `ReEncrypt` is refused, the other has not happened either.
-        reason: if item.reason.is_empty() { &event.reason } else { &item.reason },
-        context: &item.encryption_context,
-        is_context_known: !item.context_omitted,
-        message_digest: &item.message_digest,
-        count: 1,
+        let reason = if item.reason.is_empty() { &event.reason } else { &item.reason };
+        SingleOperation {
+            item: Some(idx),
+            operation: if item.operation.is_empty() { &event.operation } else { &item.operation },
+            key_id: &item.key_id,
+            key_version: item.key_version,
+            reason,
+            context: &item.encryption_context,
+            is_context_known: !item.context_omitted
+                && !is_shortened(&item.encryption_context, reason),
+            message_digest: &item.message_digest,
+            count: item.count.max(1),
+        }
     });
     items.chain(event.items.is_empty().then(|| SingleOperation::from_whole_event(event)))
+}
+
+/// Whether an operation with this `reason` has only a part of its encryption context in the log.
+fn is_shortened(context: &BTreeMap<String, String>, reason: &str) -> bool {
+    // In an allowed call, the marker can only be one that the caller sent.
+    !reason.is_empty() && context.contains_key(SHORTENED_MARKER)
+}
+
+/// Whether the event counts refused calls that got no event of their own.
+#[must_use]
+pub fn is_refusal_counts(event: &Event) -> bool {
+    has_operation(event, Operation::CountRefusals)
+}
+
+/// Describes each count of a `CountRefusals` event for people, such as `Decrypt KEY_ID KEY_DISABLED:
+/// 12`. Other events have none.
+pub fn display_refusal_counts(event: &Event) -> impl Iterator<Item = String> {
+    let counts = event.items.iter().filter(|item| item.count > 0 && !item.unmatched);
+    counts.map(|item| {
+        let space = if item.key_id.is_empty() { "" } else { " " };
+        format!("{}{space}{} {}: {}", item.operation, item.key_id, item.reason, item.count)
+    })
 }
 
 /// Returns the operation of an audit event, or `None` if only a later release knows it.

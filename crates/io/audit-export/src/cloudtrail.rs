@@ -163,7 +163,11 @@ pub(crate) fn to_cloudtrail_record<'a>(
 ) -> CloudTrailRecord<'a> {
     let call = AwsCall::from_event(source, event, single, request_json);
     let (account, identity) = (&*source.account, user_identity(source, event));
-    let item = |it: &strongroom_wire::v1::EventItem| json!({ "keyId": it.key_id, "keyVersion": it.key_version, "reason": it.reason });
+    let item = |item: &strongroom_wire::v1::EventItem| {
+        let json =
+            json!({ "keyId": item.key_id, "keyVersion": item.key_version, "reason": item.reason });
+        crate::with_refusal_count(json, item)
+    };
     let resource = |arn| CloudTrailResource { account, r#type: "AWS::KMS::Key", arn };
     CloudTrailRecord {
         event_version: "1.11",

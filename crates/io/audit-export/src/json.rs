@@ -80,6 +80,12 @@ struct JsonEventItem<'a> {
     /// The digest of the signed message, if the key records digests in the audit log.
     #[serde(skip_serializing_if = "str::is_empty")]
     message_digest: &'a str,
+    /// In an event of `CountRefusals`: the operation that was refused.
+    #[serde(skip_serializing_if = "str::is_empty")]
+    operation: &'a str,
+    /// In an event of `CountRefusals`: how often it was refused.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    count: Option<u64>,
 }
 
 impl<'a> From<&'a Event> for JsonEvent<'a> {
@@ -92,6 +98,8 @@ impl<'a> From<&'a Event> for JsonEvent<'a> {
             context_omitted: item.context_omitted,
             message_digest: &item.message_digest,
             unmatched: item.unmatched,
+            operation: &item.operation,
+            count: (item.count > 0).then_some(item.count),
         });
         Self {
             sequence: event.sequence,

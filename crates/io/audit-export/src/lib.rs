@@ -112,6 +112,18 @@ fn record_id(event: &Event, single: SingleOperation<'_>) -> String {
         .map_or_else(|| event.attempt_id.clone(), |item| format!("{}-{item}", event.attempt_id))
 }
 
+/// Adds the operation and the count to the `json` of an item, if that belongs to `CountRefusals`.
+fn with_refusal_count(
+    mut json: serde_json::Value,
+    item: &strongroom_wire::v1::EventItem,
+) -> serde_json::Value {
+    if item.count > 0 {
+        json["operation"] = item.operation.as_str().into();
+        json["count"] = item.count.into();
+    }
+    json
+}
+
 /// Returns the event's request as a JSON object, which is empty if none was recorded.
 fn parse_request(event: &Event) -> serde_json::Value {
     serde_json::Value::Object(serde_json::from_str(&event.request).unwrap_or_default())

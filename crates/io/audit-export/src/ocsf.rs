@@ -50,9 +50,10 @@ pub(crate) fn to_ocsf_record(
         .into_iter()
         .map(|arn| json!({ "uid": arn, "type": "AWS::KMS::Key" }));
     let items = event.items.iter().filter(|_| single.item.is_none());
-    let items = items.map(
-        |it| json!({ "key_id": it.key_id, "key_version": it.key_version, "reason": it.reason }),
-    );
+    let items = items.map(|item| {
+let json = json!({ "key_id": item.key_id, "key_version": item.key_version, "reason": item.reason });
+crate::with_refusal_count(json, item)
+});
     let mut record = json!({
         "category_uid": 6, "category_name": "Application Activity",
         "class_uid": API_ACTIVITY_CLASS_UID, "class_name": "API Activity",

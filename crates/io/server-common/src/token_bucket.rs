@@ -35,11 +35,11 @@ impl TokenBucket {
         has_token
     }
 
-    /// Charges for something that has already happened: takes a token, or the fraction that is
-    /// left.
-    pub fn charge(&mut self, now: Instant) {
+    /// Charges `tokens` for something that has already happened. What the bucket lacks becomes a debt,
+    /// which is repaid before the next token is available.
+    pub fn charge(&mut self, tokens: u32, now: Instant) {
         self.refill(now);
-        self.available_tokens = (self.available_tokens - 1.0).max(0.0);
+        self.available_tokens -= f64::from(tokens);
     }
 
     /// Returns whether the bucket is full, so that a new one would behave the same.
@@ -83,11 +83,11 @@ mod tests {
     }
 
     #[test]
-    fn a_charge_leaves_no_debt() {
+    fn a_large_charge_is_repaid_before_the_next_token() {
         let start = Instant::now();
         let mut bucket = TokenBucket::new(1.0, 1.0, start);
-        (0..5).for_each(|_| bucket.charge(start));
-        assert!(!bucket.has_token(start));
-        assert!(bucket.has_token(start + Duration::from_secs(1)));
+        bucket.charge(5, start);
+        assert!(!bucket.has_token(start + Duration::from_secs(4)));
+        assert!(bucket.has_token(start + Duration::from_secs(5)));
     }
 }

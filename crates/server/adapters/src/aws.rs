@@ -124,7 +124,7 @@ impl AwsRequest {
             self.parse_signature(service).map_err(|error| aws::protocol_error_status(&error))?,
         )));
         match precheck_credentials(&self.core, &self.caller(&credentials)?).await? {
-            Ok(_) => Ok(credentials),
+            Ok(()) => Ok(credentials),
             Err(rejection) => {
                 Err(aws::protocol_error_status(&authentication_failure_to_aws_error(rejection)))
             }

@@ -7,7 +7,7 @@ pub mod backup_location;
 pub mod caller;
 pub mod callers;
 pub mod concurrency;
-pub(crate) mod denials;
+
 pub mod errors;
 pub mod hold;
 pub mod internal_transactions;
@@ -15,7 +15,9 @@ pub mod journal_usage;
 pub mod ledger;
 mod low_priority;
 pub(crate) mod proposer;
+pub(crate) mod rate_limits;
 pub(crate) mod record;
+pub mod refusals;
 pub mod request;
 pub mod sign_ins;
 
@@ -27,9 +29,9 @@ use self::{
     admission::BatchAdmission,
     callers::CallerLimiter,
     concurrency::ConcurrencyLimiter,
-    denials::DenialLimits,
     ledger::{BatchSequencer, Ledger},
     proposer::Proposer,
+    refusals::RefusalBudgets,
 };
 use crate::config::rates::OperationRates;
 
@@ -44,8 +46,8 @@ pub struct CommitParts {
     pub proposer: Arc<Proposer>,
     /// Decides what this node accepts into the Raft log while it leads.
     pub admission: Arc<BatchAdmission>,
-    /// Limits the rate of denials for each principal.
-    pub denials: DenialLimits,
+    /// Limits what each principal's refused calls add to the audit log.
+    refusals: RefusalBudgets,
     /// Limits how many refused sign-ins are recorded in the audit log.
     refused_sign_ins: sign_ins::SignInRefusalLimiter,
     /// Tracks and limits each caller's load on this node.
@@ -76,7 +78,7 @@ impl CommitParts {
             sequences: Arc::default(),
             proposer,
             admission,
-            denials: DenialLimits::default(),
+            refusals: RefusalBudgets::default(),
             refused_sign_ins: <_>::default(),
             callers: Arc::new(CallerLimiter::new(rates)),
             searches: ConcurrencyLimiter::new(limits::SEARCHES_MAX),

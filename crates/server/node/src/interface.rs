@@ -52,6 +52,7 @@ fn reasons_and_codes_are_as_recorded() {
         RefusalClass::NotFound,
         RefusalClass::AlreadyExists,
         RefusalClass::FailedPrecondition,
+        RefusalClass::ResourceExhausted,
     ];
     items.extend(classes.map(|class| {
         Item::new(format!("refusals of {class:?}"))

@@ -30,7 +30,7 @@ use std::{
 use strongroom_storage::CeremonyBacklog;
 
 use self::{ceremony::CeremonyRecorder, emergency::EmergencyAccess, rekey::RekeySlot};
-use crate::{commit::denials::ShareEntryLimiter, secrets::RootKeyAccess};
+use crate::{commit::rate_limits::ShareEntryLimiter, secrets::RootKeyAccess};
 
 /// The parts of a node's seal layer: the state of the ceremonies in progress.
 pub struct SealParts {

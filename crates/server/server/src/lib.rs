@@ -262,6 +262,7 @@ fn spawn_background_tasks(node: &Arc<RunningNode>, certificates: Arc<strongroom_
     node.spawn(members::run(Arc::clone(core)));
     node.spawn(certificates::renew_periodically(Arc::clone(core)));
     node.spawn(access_key_uses::run(Arc::clone(core)));
+    node.spawn(strongroom_node::commit::refusals::record_counts_periodically(Arc::clone(core)));
     node.spawn(certificate_list::run(Arc::clone(core)));
     node.spawn(regions::run(Arc::clone(core)));
     let core = Arc::clone(core);

@@ -5,7 +5,7 @@
 use std::{sync::Arc, time::Duration};
 
 use strongroom_jobs::backup;
-use strongroom_node::{cluster::leadership, fatal::EXIT_CLEAN, seal::unseal};
+use strongroom_node::{cluster::leadership, commit::refusals, fatal::EXIT_CLEAN, seal::unseal};
 use strongroom_raft::RaftRole;
 use tokio::time::Instant;
 
@@ -39,6 +39,7 @@ pub async fn stop(node: Arc<RunningNode>) {
     while node.call_layer.usage().calls > 0 && Instant::now() < drained {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+    let _ = tokio::time::timeout(time_limit / 8, refusals::record_counts(&core)).await;
     backup::copy_before_exit(
         &core,
         &node.backup_store,

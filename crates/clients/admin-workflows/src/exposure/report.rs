@@ -134,7 +134,7 @@ impl ExposureReport {
         for refused in singles.filter(|single| !single.reason.is_empty()) {
             *self
                 .refused
-                .entry(events::single_operation_name(&event.operation).to_owned())
+                .entry(events::single_operation_name(refused.operation).to_owned())
                 .or_default() += refused.count;
         }
         if event.kind == "use" {

@@ -96,7 +96,8 @@ impl PermissionUsage {
         let request = request(event);
         for single in events::single_operations(event) {
             if single.is_denied() || event.kind == "denial" {
-                self.note_left_out(&event.operation, "it was denied");
+                let why = if single.is_denied() { "it was denied" } else { "it was refused" };
+                self.note_left_out(single.operation, why);
                 continue;
             }
             if single.reason == Reason::KeyNotFound.text() {

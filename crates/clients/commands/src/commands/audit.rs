@@ -443,7 +443,9 @@ fn principal_text(event: &Event) -> &str {
 fn detail_text(event: &Event) -> String {
     let parts = events::display_facts(event);
     let mut parts: Vec<_> = parts.map(|(k, v)| format!("{k}={v}")).collect();
-    if event.item_count > 0 {
+    if events::is_refusal_counts(event) {
+        parts.extend(events::display_refusal_counts(event).map(|count| format!("[{count}]")));
+    } else if event.item_count > 0 {
         parts.push(format!("items={}", event.item_count));
     }
     if event.items.iter().any(|item| item.unmatched) {

@@ -69,7 +69,10 @@ pub(super) fn page() -> Vec<String> {
         row("longest session of a user, in seconds", USER_SESSION_SECONDS_MAX),
         row("audiences of an identity provider", AUDIENCES_OF_PROVIDER_MAX),
         row("names and credentials in one lock-out", SUSPECTS_MAX),
-        row("denials a second of one caller on a node", DENIALS_PER_SECOND),
+        row(
+            "bytes of audit events a second for the refused calls of one caller on a node",
+            REFUSAL_BYTES_PER_SECOND,
+        ),
         section("Cluster", &COLUMNS),
         row("members", MEMBERS_MAX),
         row("shares", SHARES_MAX),

@@ -128,6 +128,11 @@ impl AuditEventRow {
         facts.map(|(name, value)| text::fact(name, value)).collect()
     }
 
+    /// Returns `true` if the event is the denial of one request, which its page explains.
+    pub(crate) fn is_single_denial(&self) -> bool {
+        self.event.kind == "denial" && !events::is_refusal_counts(&self.event)
+    }
+
     /// Returns `true` if the event's request succeeded.
     pub(crate) fn is_good(&self) -> bool {
         events::display_outcome(&self.event) == "success"
@@ -146,7 +151,7 @@ impl AuditEventRow {
             self.facts().into_iter().map(|(name, value)| format!("{name}: {}", short(value)));
         let context =
             self.event.encryption_context.iter().map(|(name, value)| format!("{name}={value}"));
-        facts.chain(context).collect()
+        facts.chain(context).chain(events::display_refusal_counts(&self.event)).collect()
     }
 }
 

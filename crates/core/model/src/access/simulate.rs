@@ -295,6 +295,7 @@ pub(crate) fn simulated_caller(
         address,
         via_service: None,
         iam_call: None,
+        is_over_refusal_budget: false,
         reads: ReadSet::default(),
     }
 }

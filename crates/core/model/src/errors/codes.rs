@@ -12,6 +12,7 @@ impl Refusal {
         match self {
             Self::InvalidArgument { .. } => Reason::InvalidArgument,
             Self::Unauthenticated => Reason::Unauthenticated,
+            Self::DenialLimit => Reason::DenialLimit,
             Self::AccessDenied { .. } | Self::NotAuthorised { .. } => Reason::AccessDenied,
             Self::MalformedPolicy(_)
             | Self::InvalidPrincipalInPolicy(_)
@@ -109,6 +110,7 @@ impl Refusal {
             | Self::IncorrectKeyMaterial
             | Self::InvalidMac => RefusalClass::InvalidArgument,
             Self::Unauthenticated => RefusalClass::Unauthenticated,
+            Self::DenialLimit => RefusalClass::ResourceExhausted,
             Self::Kmip(failure) => kmip_reason_and_class(failure.cause).1,
             Self::AccessDenied { .. } | Self::NotAuthorised { .. } | Self::InvitationInvalid => {
                 RefusalClass::PermissionDenied

@@ -68,7 +68,7 @@ pub struct PrivateEventView {
     pub token: Option<TokenId>,
     /// The encoded request message, reduced to the fields that are recorded.
     pub recorded_request: Vec<u8>,
-    /// The SHA-256 digest of the recorded request, if the request itself did not fit.
+    /// The SHA-256 digest of the recorded request, if the request did not fit whole.
     pub recorded_request_sha256: Vec<u8>,
     /// The encryption context, sorted by key.
     pub context: Vec<(String, String)>,
@@ -93,6 +93,10 @@ pub struct EventItemView {
     pub context_omitted: bool,
     /// The digest of the signed message. Empty if it was not recorded.
     pub message_digest: String,
+    /// In an event of `CountRefusals`: the operation that was refused.
+    pub operation: Option<Operation>,
+    /// In an event of `CountRefusals`: how often it was refused. Otherwise 0.
+    pub count: u64,
 }
 
 impl EventView {
@@ -176,7 +180,7 @@ impl EventItemView {
         for item in items {
             let has_context = item.context_commitment != of_no_context;
             let mut kept = item;
-            // An oversized body stores each distinct context only once, with its first item.
+            // Refused items, and all items of an oversized body, store a repeated context only once.
             if has_context && item.context.is_empty() && repeated_bytes < REPEATED_CONTEXT_BYTES_MAX
             {
                 kept = items
@@ -190,6 +194,8 @@ impl EventItemView {
                 key_version: item.key_version,
                 reason: item.reason.clone(),
                 message_digest: item.message_digest.clone(),
+                operation: item.operation.try_into().ok().and_then(Operation::from_number),
+                count: item.count,
                 context: kept.context.iter().cloned().map(from_stored_pair).collect(),
                 context_omitted: has_context && kept.context.is_empty(),
             });

@@ -53,9 +53,16 @@ impl TransitCall<'_> {
         reference: String,
         item: Result<CryptoItem, TransitError>,
     ) -> Result<Value, Status> {
+        // Behind `DENIAL_LIMIT` too, one item's refusal must not fail the allowed ones.
         let is_about_item = |status: &Status| {
             status.code() == Code::InvalidArgument
-                || Reason::of(&statuses::error_info(status).reason) == Reason::KeyVersionRetired
+                || matches!(
+                    errors::decided_reason(status),
+                    Reason::KeyVersionRetired
+                        | Reason::InvalidCiphertext
+                        | Reason::IncorrectKey
+                        | Reason::InvalidArgument
+                )
         };
         let mut result = match async { self.run_item(alias, item.map_err(invalid)?).await }.await {
             Ok(result) => result,

@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 use sha2::{Digest as _, Sha256};
 use strongroom_node::commit::errors;
 use strongroom_operations::Reason;
-use strongroom_server_common::{statuses, transit::completed_response};
+use strongroom_server_common::transit::completed_response;
 use strongroom_transit::{KeySettings, name_for_alias};
 use strongroom_wire::v1::{self, KeyMetadata, KeySpec, KeyState};
 use tonic::{Code, Status, body::Body};
@@ -257,5 +257,5 @@ impl TransitCall<'_> {
 }
 
 fn has_reason(status: &Status, reason: Reason) -> bool {
-    statuses::error_info(status).reason == reason.text()
+    errors::decided_reason(status) == reason
 }

@@ -1,6 +1,6 @@
 //! The gRPC service `strongroom.v1.Objects`: access decisions for S3 gateways.
 //!
-//! Wrong signatures and denials count against the signer, never against the gateway. Otherwise one
+//! Wrong signatures and refusals count against the signer, never against the gateway. Otherwise one
 //! caller could get the gateway throttled for everybody.
 
 use std::{
@@ -22,9 +22,10 @@ use strongroom_node::{
         errors,
     },
     core::NodeCore,
-    monitoring::metrics::NodeLimit,
 };
+use strongroom_operations::Reason;
 use strongroom_policy::{Action, ActionResourceType, Key, PolicyDocument, PolicyKind};
+use strongroom_server_common::statuses;
 use strongroom_wire::v1::{self, SignatureRejection};
 use tonic::Status;
 
@@ -81,17 +82,11 @@ async fn decide_s3_access(
     } else {
         Some(parse_object_access(request, Arc::clone(&proof))?)
     };
-    let signer = match precheck_credentials(core, &gateway.relayed_signer(Arc::clone(&proof) as _))
-        .await?
-    {
-        Ok(signer) => signer,
+    match precheck_credentials(core, &gateway.relayed_signer(Arc::clone(&proof) as _)).await? {
+        Ok(()) => {}
         Err(AuthenticationFailure::WrongSecret) => return Ok(Err(SignatureRejection::Mismatch)),
         Err(AuthenticationFailure::Expired) => return Ok(Err(SignatureRejection::Expired)),
         Err(_) => return Ok(Err(SignatureRejection::UnknownAccessKey)),
-    };
-    if signer.is_some_and(|signer| !core.commit.denials.is_within_limit(signer, Instant::now())) {
-        core.monitoring.metrics.count_limit_hit(NodeLimit::Denials);
-        return Ok(Err(SignatureRejection::Throttled));
     }
     let Some(validated) = validated else { return Ok(Ok(v1::AccessObjectResponse::default())) };
     if proof.session_token.is_none() {
@@ -111,7 +106,13 @@ async fn decide_s3_access(
         };
         Ok(decided.map(|verdict| verdict.map(|keys| (keys, if_allowed))))
     });
-    Ok(Ok(match verdict.await? {
+    let verdict = match verdict.await {
+        Err(status) if statuses::error_info(&status).reason == Reason::DenialLimit.text() => {
+            return Ok(Err(SignatureRejection::Throttled));
+        }
+        verdict => verdict?,
+    };
+    Ok(Ok(match verdict {
         Ok((keys, mut response)) => {
             response.data_keys = keys.into_iter().map(object_data_key_message).collect();
             response.signing_key =
@@ -119,9 +120,6 @@ async fn decide_s3_access(
             response
         }
         Err(refusal) => {
-            if let Some(signer) = signer {
-                core.commit.denials.record_refusal(signer, &refusal, Instant::now());
-            }
             v1::AccessObjectResponse { refusal: Some(item_error(&refusal)), ..Default::default() }
         }
     }))

@@ -72,6 +72,11 @@ pub fn render_event_of_history(
             context_omitted: item.context_omitted,
             unmatched: false,
             message_digest: item.message_digest,
+            operation: item
+                .operation
+                .map(|operation| operation.name().to_owned())
+                .unwrap_or_default(),
+            count: item.count,
         });
         event.items = items.collect();
     }

@@ -27,7 +27,7 @@ use crate::{
         reports::MemberReports,
         time::MembersTime,
     },
-    commit::denials::RateLimit,
+    commit::rate_limits::RateLimit,
     entropy,
     monitoring::metrics::{NodeLimit, NodeMetrics},
     replica::signatures::BatchSignatures,

@@ -51,7 +51,7 @@ use crate::{
         caller::UnverifiedCaller,
         errors, hold,
         ledger::{CommitAttempt, CommitOutcome},
-        record,
+        record, refusals,
     },
     core::NodeCore,
     entropy::CallEntropy,
@@ -315,12 +315,14 @@ where
             Box::pin(wait.run(core, caller.deadline().0)).await?;
             continue;
         }
-        if let Err(refusal) = &result {
-            core.commit.denials.record_refusal(
-                authenticated.accountable_id(),
-                refusal,
-                Instant::now(),
-            );
+        if refusals::is_over_budget(core, &decision) {
+            // No commit checks this read set, and a lagging node may refuse what is allowed by now.
+            if confirmed_time != UnixMillis::default() {
+                return Err(refusals::count_call(core, caller, &decision));
+            }
+            drop((context, decision, result));
+            confirmed_time = read_index_time(core, caller).await?.max(UnixMillis(1));
+            continue;
         }
         let commit_outcome = propose(&context, caller, &authenticated, &mut decision).await;
         // What follows may wait for a long time and needs no secrets. Drop them, so that sealing is
@@ -329,6 +331,7 @@ where
         drop(context);
         match commit_outcome {
             CommitOutcome::Verdict { verdict: TransactionVerdict::Admitted, index } => {
+                refusals::count_left_out_items(core, caller, &decision);
                 if decision.has_new_material {
                     drop(decision);
                     Box::pin(hold::require_stored(core, index, caller.deadline().0)).await?;
@@ -564,8 +567,8 @@ async fn commit_denial(
     Err(errors::contention())
 }
 
-/// Makes one attempt to decide a request: authenticates the caller, checks lock-outs and the denial
-/// limit, and runs `decide`.
+/// Makes one attempt to decide a request: authenticates the caller, checks lock-outs, and runs
+/// `decide`.
 fn decide_once(
     context: &AttemptContext<'_>,
     caller: &UnverifiedCaller,
@@ -590,19 +593,10 @@ fn decide_once(
         }
     }
     count_for_principal(context.core, caller, &authenticated);
-    // An attacker with stolen credentials of the same role or user must not be able to block a
-    // lock-out by causing denials.
-    let locks_out = caller.details.method == Operation::LockOut.name();
-    if !locks_out {
-        require_within_denial_limit(context.core, &authenticated)?;
-    }
+    authenticated.is_over_refusal_budget =
+        !context.core.commit.refusals.has_room(authenticated.accountable_id(), Instant::now());
     match decide(&ctx, &authenticated, &mut entropy) {
-        Ok(decided) => {
-            if locks_out && decided.result.as_ref().is_err_and(Refusal::is_denial) {
-                require_within_denial_limit(context.core, &authenticated)?;
-            }
-            Ok(AttemptOutcome::Decided { authenticated, decided })
-        }
+        Ok(decided) => Ok(AttemptOutcome::Decided { authenticated, decided }),
         Err(_) if rows.is_abandoned() => Err(context.abandonment_error()),
         Err(error) => unreadable(error),
     }
@@ -621,18 +615,6 @@ fn count_for_principal(
     if let LoginMethod::AccessKey(id) = authenticated_caller.login {
         core.commit.access_key_uses.record_use(id, Instant::now(), &core.clock);
     }
-}
-
-/// Refuses a caller that was denied too often recently.
-fn require_within_denial_limit(
-    core: &NodeCore,
-    authenticated_caller: &AuthenticatedCaller,
-) -> Result<(), Status> {
-    if core.commit.denials.is_within_limit(authenticated_caller.accountable_id(), Instant::now()) {
-        return Ok(());
-    }
-    core.monitoring.metrics.count_limit_hit(NodeLimit::Denials);
-    Err(errors::denials_limit())
 }
 
 /// Returns the error for a key operation whose verdict is unknown. It released nothing, and changed
@@ -687,6 +669,7 @@ async fn propose(
     let Ok((model::EncodedTransaction { transaction, guards }, outcome)) = encoded else {
         return CommitOutcome::TooLarge;
     };
+    refusals::charge(core, decision, &transaction.records);
     caller.is_unchanged.store(outcome == journal::JournalOutcome::Unchanged, Ordering::Relaxed);
     let commit_outcome = core
         .commit

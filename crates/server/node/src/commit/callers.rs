@@ -20,7 +20,7 @@ use parking_lot::{Mutex, RwLock};
 use strongroom_base::{PrincipalId, limits};
 use strongroom_net::source_network;
 
-use crate::{commit::denials::RateLimit, config::rates::OperationRates};
+use crate::{commit::rate_limits::RateLimit, config::rates::OperationRates};
 
 /// A keyed hash that identifies a call's credentials without revealing them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

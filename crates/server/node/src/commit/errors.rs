@@ -25,6 +25,8 @@ use tonic::{Code, Status};
 /// How long a caller should wait before retrying when there is no quorum, or after a similar
 /// lasting failure.
 const RETRY_LATER: Duration = Duration::from_secs(1);
+/// The metadata of `DENIAL_LIMIT` that has the reason for which the call was refused.
+const COUNTED_REASON_FIELD: &str = "refused_with";
 
 /// Converts a decision's refusal to a gRPC status.
 #[must_use]
@@ -43,6 +45,7 @@ pub fn code_for_class(class: RefusalClass) -> Code {
         RefusalClass::NotFound => Code::NotFound,
         RefusalClass::AlreadyExists => Code::AlreadyExists,
         RefusalClass::FailedPrecondition => Code::FailedPrecondition,
+        RefusalClass::ResourceExhausted => Code::ResourceExhausted,
     }
 }
 
@@ -159,16 +162,20 @@ pub fn caller_limit(retry_after: Duration) -> Status {
     )
 }
 
-/// Returns the error for a caller that was denied too often.
+/// Returns the error for a call that was refused for `reason`, and is only counted in the audit log.
 #[must_use]
-pub(crate) fn denials_limit() -> Status {
-    let message = "too many recent calls of this principal were denied; nothing was done";
-    status_without_metadata(
-        Code::ResourceExhausted,
-        Reason::DenialLimit,
-        message,
-        Some(RETRY_LATER),
-    )
+pub fn denials_limit(reason: Reason) -> Status {
+    let message = format!("{} (it was refused with {})", Refusal::DenialLimit, reason.text());
+    let metadata = [(COUNTED_REASON_FIELD, reason.text().to_owned())];
+    error_status(Code::ResourceExhausted, Reason::DenialLimit, message, metadata, Some(RETRY_LATER))
+}
+
+/// Returns why a call was refused, even if its caller is told `DENIAL_LIMIT`. A handler that goes on
+/// after some refusal must use this, or other calls' refusals could make it fail.
+#[must_use]
+pub fn decided_reason(status: &Status) -> Reason {
+    let info = statuses::error_info(status);
+    Reason::of(info.metadata.get(COUNTED_REASON_FIELD).unwrap_or(&info.reason))
 }
 
 /// Returns the error for this node's data disk being below its reserve.

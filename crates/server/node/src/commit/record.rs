@@ -7,7 +7,10 @@ use strongroom_model::{
 };
 
 use crate::{
-    commit::caller::UnverifiedCaller, core::NodeCore, entropy::pooled_id, secrets::Secrets,
+    commit::{caller::UnverifiedCaller, request},
+    core::NodeCore,
+    entropy::pooled_id,
+    secrets::Secrets,
 };
 
 /// Collects the ids, the caller's origin and the time for the audit record of an attempt that
@@ -39,7 +42,7 @@ pub(crate) fn attempt_metadata_with_details(
     core: &NodeCore,
     caller: Option<&UnverifiedCaller>,
 ) -> AttemptMetadata {
-    let details = caller.map(|caller| caller.details.clone());
+    let details = Some(caller.map(|caller| caller.details.clone()).unwrap_or_default());
     AttemptMetadata { details, ..attempt_metadata(core, caller) }
 }
 
@@ -53,10 +56,17 @@ pub(super) fn encode(
     decision: &mut Decision,
 ) -> Result<(EncodedTransaction, journal::JournalOutcome), TransactionTooLarge> {
     let is_administrator = by.is_none_or(|by| by.role == strongroom_model::Role::Administrator);
+    let mut attempt_metadata = attempt_metadata_with_details(core, caller);
+    if let Some(details) = &mut attempt_metadata.details {
+        request::leave_out_items(details, &decision.event.left_out_positions());
+        if decision.event.is_refused_call() {
+            request::shorten(details);
+        }
+    }
     let context = journal::JournalContext {
         ctx,
         caller: by,
-        attempt_metadata: &attempt_metadata_with_details(core, caller),
+        attempt_metadata: &attempt_metadata,
         has_room: &|person| core.commit.journal.has_room(person, is_administrator),
     };
     // A key operation has no journal entry, so for it this only builds and encrypts the audit record.

@@ -2,11 +2,13 @@
 
 mod removed_fields;
 
-use std::sync::LazyLock;
+use std::{collections::BTreeSet, sync::LazyLock};
 
-use prost_reflect::{DescriptorPool, DynamicMessage, SerializeOptions};
+use prost::Message as _;
+use prost_reflect::{DescriptorPool, DynamicMessage, MapKey, SerializeOptions, Value};
 use sha2::{Digest as _, Sha256};
 use strongroom_audit::Operation;
+use strongroom_model::{CallDetails, shorten_text};
 use strongroom_wire::{AuditTextFilter, AuditedRequest};
 
 use crate::text::hex;
@@ -14,6 +16,8 @@ use crate::text::hex;
 /// The maximum size of a recorded request. It leaves space for the rest of the audit body, and fits
 /// the longest policy without its white space.
 const REQUEST_BYTES_MAX: usize = 44 * 1024;
+/// The maximum size of the recorded request of a refused call.
+const REFUSED_REQUEST_BYTES_MAX: usize = 2048;
 /// Texts up to this length are never replaced by their digest.
 const SHORT_TEXT_BYTES: usize = 256;
 
@@ -54,21 +58,91 @@ fn omitted_placeholder(digest: &[u8]) -> String {
     format!("omitted:sha256:{}", hex(digest))
 }
 
-/// Converts a recorded request to JSON, or returns `None` if it has no fields. If the request was
-/// too large to store, `digest` is shown instead.
-pub fn to_json(operation: Operation, encoded: &[u8], digest: &[u8]) -> Option<String> {
+/// Removes the items at `positions` from a recorded batch request, so that the remaining ones still
+/// correspond to the items of its audit event.
+pub(super) fn leave_out_items(details: &mut CallDetails, positions: &BTreeSet<usize>) {
+    if !positions.is_empty()
+        && let Some(mut message) = decode(details.method, &details.request)
+        && let Some(Value::List(items)) = message.get_field_by_name_mut("items")
+    {
+        let numbered = std::mem::take(items).into_iter().enumerate();
+        let kept = numbered.filter(|(position, _)| !positions.contains(position));
+        items.extend(kept.map(|(_, item)| item));
+        details.request = message.encode_to_vec();
+    }
+}
+
+/// Shortens the recorded request of a refused call as far as necessary: first its long texts, then
+/// its lists.
+pub(super) fn shorten(details: &mut CallDetails) {
+    if details.request.len() <= REFUSED_REQUEST_BYTES_MAX {
+        return;
+    }
+    let whole = std::mem::take(&mut details.request);
+    if let Some(mut message) = decode(details.method, &whole) {
+        for entries_max in [usize::MAX, 16, 2] {
+            shorten_message(&mut message, entries_max);
+            if message.encoded_len() <= REFUSED_REQUEST_BYTES_MAX {
+                details.request = message.encode_to_vec();
+                // Each shortened text has its own digest, so nothing is missing without a trace.
+                if entries_max == usize::MAX {
+                    return;
+                }
+                break;
+            }
+        }
+    }
+    details.request_sha256 = Sha256::digest(&whole).to_vec();
+}
+
+fn shorten_message(message: &mut DynamicMessage, entries_max: usize) {
+    message.fields_mut().for_each(|(_, value)| shorten_value(value, entries_max));
+}
+
+fn shorten_value(value: &mut Value, entries_max: usize) {
+    match value {
+        Value::String(text) => *text = shorten_text(text),
+        Value::Message(message) => shorten_message(message, entries_max),
+        Value::List(entries) => {
+            entries.truncate(entries_max);
+            entries.iter_mut().for_each(|entry| shorten_value(entry, entries_max));
+        }
+        Value::Map(entries) => {
+            for (mut key, mut entry) in std::mem::take(entries).into_iter().take(entries_max) {
+                if let MapKey::String(text) = &mut key {
+                    *text = shorten_text(text);
+                }
+                shorten_value(&mut entry, entries_max);
+                entries.insert(key, entry);
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Decodes the recorded request of the gRPC method `method`.
+fn decode(method: &str, encoded: &[u8]) -> Option<DynamicMessage> {
     static MESSAGES: LazyLock<DescriptorPool> = LazyLock::new(removed_fields::all_messages);
+    let name = format!("strongroom.v1.{method}Request");
+    DynamicMessage::decode(MESSAGES.get_message_by_name(&name)?, encoded).ok()
+}
+
+/// Converts a recorded request to JSON, or returns `None` if it has no fields. If the request was
+/// too large to store whole, the field `request` shows its `digest`.
+pub fn to_json(operation: Operation, encoded: &[u8], digest: &[u8]) -> Option<String> {
     if encoded.is_empty() {
         return (!digest.is_empty())
             .then(|| serde_json::json!({ "request": omitted_placeholder(digest) }).to_string());
     }
     // A removed call had the name of its operation.
     let method = strongroom_model::grpc_method_of(operation).unwrap_or(operation.name());
-    let name = format!("strongroom.v1.{method}Request");
-    let message = DynamicMessage::decode(MESSAGES.get_message_by_name(&name)?, encoded).ok()?;
+    let message = decode(method, encoded)?;
     let options =
         SerializeOptions::new().use_proto_field_name(true).stringify_64_bit_integers(false);
     let mut json = message.serialize_with_options(serde_json::value::Serializer, &options).ok()?;
+    if let Some(fields) = json.as_object_mut().filter(|_| !digest.is_empty()) {
+        fields.insert("request".to_owned(), omitted_placeholder(digest).into());
+    }
     // Maps come in any order, but a feed must deliver an event identically each time.
     json.sort_all_objects();
     Some(json.to_string())
@@ -76,9 +150,46 @@ pub fn to_json(operation: Operation, encoded: &[u8], digest: &[u8]) -> Option<St
 
 #[cfg(test)]
 mod tests {
-    use strongroom_wire::v1::CreateKeyRequest;
+    use strongroom_wire::v1::{CreateKeyRequest, SignBatchRequest, SignRequest, Tag};
 
     use super::*;
+
+    fn details_of<T: AuditedRequest>(request: &T) -> CallDetails {
+        CallDetails { method: T::METHOD, request: encode(request), ..CallDetails::default() }
+    }
+
+    #[test]
+    fn a_refused_request_keeps_the_beginning_and_the_digest_of_what_is_long() {
+        let shortened = |request: &CreateKeyRequest| {
+            let mut details = details_of(request);
+            shorten(&mut details);
+            assert!(details.request.len() <= REFUSED_REQUEST_BYTES_MAX);
+            let json = to_json(Operation::CreateKey, &details.request, &details.request_sha256);
+            json.unwrap().parse::<serde_json::Value>().unwrap()
+        };
+        let mut request = CreateKeyRequest { policy: "p".repeat(30_000), ..Default::default() };
+        let digest = omitted_placeholder(&Sha256::digest(&request.policy));
+        let policy = format!("{}...{digest}", "p".repeat(128));
+        assert_eq!(shortened(&request), serde_json::json!({ "policy": policy }));
+
+        request.tags = vec![Tag { tag_key: "k".repeat(50), tag_value: "v".to_owned() }; 50];
+        let json = shortened(&request);
+        assert_eq!(json["policy"], policy);
+        assert_eq!(json["tags"].as_array().unwrap().len(), 16);
+        assert_eq!(json["request"], omitted_placeholder(&Sha256::digest(encode(&request))));
+    }
+
+    #[test]
+    fn the_request_of_a_batch_loses_the_same_items_as_its_event() {
+        let batch = |algorithms: &[i32]| {
+            let item =
+                |number: &i32| SignRequest { signing_algorithm: *number, ..Default::default() };
+            details_of(&SignBatchRequest { items: algorithms.iter().map(item).collect() })
+        };
+        let mut details = batch(&[1, 2, 3, 4]);
+        leave_out_items(&mut details, &BTreeSet::from([0, 2]));
+        assert_eq!(details.request, batch(&[2, 4]).request);
+    }
 
     #[test]
     fn a_stored_request_keeps_the_fields_that_the_api_no_longer_has() {

@@ -1,26 +1,30 @@
 //! Audit events for sign-ins that were refused before any trust policy was evaluated.
 //!
 //! Anybody can get a valid token from a public identity provider, so these events have their own
-//! rate limits.
+//! rate limits. The refusals beyond them are counted together, in one event a second.
 
 use std::{collections::HashMap, time::Instant};
 
 use parking_lot::Mutex;
-use strongroom_base::{PrincipalId, limits};
+use strongroom_base::PrincipalId;
 use strongroom_model::SignInApplicant;
 use strongroom_server_common::token_bucket::TokenBucket;
 
-use super::{caller::UnverifiedCaller, internal_transactions};
-use crate::{core::NodeCore, monitoring::metrics::NodeLimit};
+use super::{caller::UnverifiedCaller, internal_transactions, rate_limits::RateLimit, refusals};
+use crate::core::NodeCore;
 
 /// How many refused sign-ins of one person are recorded in a burst. After that, one per second is.
 const PERSON_BURST: f64 = 10.0;
+/// How many refused sign-ins a node records each second, for everybody together.
+const NODE_RATE: u32 = 50;
+/// What a refused sign-in costs of the person's budget for refusals: about the size of its event.
+const SIGN_IN_BYTES: usize = 1024;
 
 /// Limits how many refused sign-ins are recorded, for the whole node and for each person.
 pub(crate) struct SignInRefusalLimiter {
     /// The limit on refused sign-ins per second that this node records in the audit log, for
     /// everybody together.
-    node_limit: super::denials::RateLimit,
+    node_limit: RateLimit,
     /// How many more refused sign-ins of each person may be recorded in the audit log.
     limits_by_person: Mutex<HashMap<PrincipalId, TokenBucket>>,
 }
@@ -28,7 +32,7 @@ pub(crate) struct SignInRefusalLimiter {
 impl Default for SignInRefusalLimiter {
     fn default() -> Self {
         Self {
-            node_limit: super::denials::RateLimit::new(limits::DENIALS_PER_SECOND, Instant::now()),
+            node_limit: RateLimit::new(NODE_RATE, Instant::now()),
             limits_by_person: Mutex::default(),
         }
     }
@@ -47,26 +51,40 @@ impl SignInRefusalLimiter {
     }
 }
 
-/// Records an audit event for a refused sign-in, if the rate limits and the disk space allow it.
-/// The sign-in is refused in any case.
+/// Records a refused sign-in in the audit log: with its own event if the limits and the disk space
+/// allow it, and otherwise as a count. Returns false if the person's budget for refusals is used up.
 pub async fn record_refusal(
     core: &NodeCore,
     caller: &UnverifiedCaller,
     applicant: &SignInApplicant,
     cause: &str,
-) {
-    if !core.commit.refused_sign_ins.take(applicant.person(), Instant::now()) {
-        core.monitoring.metrics.count_limit_hit(NodeLimit::Denials);
-        return;
+) -> bool {
+    let (person, now) = (applicant.person(), Instant::now());
+    // A role's denials use this budget too. If a missing role did not, `DENIAL_LIMIT` would tell
+    // which roles exist.
+    let has_room = core.commit.refusals.has_room(person, now);
+    if has_room {
+        core.commit.refusals.charge(person, SIGN_IN_BYTES, now);
     }
-    if super::attempt::require_disk_space(core).is_err() {
-        return;
+    let Ok(secrets) = core.lifecycle.serving_secrets() else { return has_room };
+    let gets_event = has_room
+        && core.commit.refused_sign_ins.take(person, now)
+        && super::attempt::require_disk_space(core).is_ok();
+    if !gets_event {
+        let decided = internal_transactions::decide_on(core, &secrets, |ctx| {
+            applicant.record_refused_sign_in(ctx, cause)
+        });
+        match decided {
+            Ok(decision) => drop(refusals::count_call(core, caller, &decision)),
+            Err(error) => tracing::warn!(%error, "a refused sign-in was not counted"),
+        }
+        return has_room;
     }
-    let Ok(secrets) = core.lifecycle.serving_secrets() else { return };
     let recorded = internal_transactions::commit_for(core, secrets, Some(caller), |ctx| {
         applicant.record_refused_sign_in(ctx, cause).map(Some)
     });
     if let Err(error) = recorded.await {
         tracing::warn!(%error, "a refused sign-in was not recorded");
     }
+    has_room
 }

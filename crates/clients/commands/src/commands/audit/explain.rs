@@ -2,7 +2,7 @@
 //! refused and what to do.
 
 use serde_json::json;
-use strongroom_admin_workflows::{denials, names::Aliases};
+use strongroom_admin_workflows::{denials, events, names::Aliases};
 use strongroom_client::proto::{EventFilter, ListEventsRequest};
 use strongroom_operations::Reason;
 
@@ -46,7 +46,8 @@ pub(super) async fn run(
         let mut page =
             with_spinner(output, "reading events", event_pages::fetch_page(session, request))
                 .await?;
-        if let Some(event) = page.events.pop() {
+        // Counts of refusals have no cause, but some calls of each flood get their own event.
+        if let Some(event) = page.events.pop().filter(|event| !events::is_refusal_counts(event)) {
             break denials::with_first_refused_item(event);
         }
         page_token = page.next_page_token;
@@ -58,7 +59,8 @@ pub(super) async fn run(
         anyhow::ensure!(
             !page_token.is_empty(),
             "the audit log has no such refusal: the request may have been allowed. Requests with \
-             invalid credentials or malformed arguments are not recorded"
+             invalid credentials or malformed arguments are not recorded, and those that got \
+             DENIAL_LIMIT are only counted: try `audit explain --user NAME`"
         );
     };
     let denial = denials::explain(session, &event).await.unwrap_or_else(|| denials::DenialExplanation {

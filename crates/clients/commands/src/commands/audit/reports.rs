@@ -65,7 +65,7 @@ fn count_event(counts: &mut BTreeMap<String, EventCounts>, by: StatsGrouping, ev
         let name = match by {
             StatsGrouping::Key => single.key_id,
             StatsGrouping::Caller => principal_text(event),
-            StatsGrouping::Operation => &event.operation,
+            StatsGrouping::Operation => single.operation,
         };
         let is_first = counted.insert(name);
         if name.is_empty()

@@ -67,34 +67,51 @@ pub(super) fn decide_items<T, R>(
         if ctx.rows.is_abandoned() {
             return Err(ReadError::abandoned(RowTable::Keys));
         }
+        reader.forget_secret_reads();
         let result = item(&mut reader, requested)?.map(|(result, _)| result);
         let named = reader.take_alias();
         let audit_info = audit_info_of(requested);
         drafts.push(EventItemDraft {
-            key: audit_info.key.or(named),
-            message_digest: None,
             version: result.as_ref().ok().map(&version),
             reason: result.as_ref().err().map(Refusal::reason),
-            context: Arc::clone(audit_info.context.unwrap_or(&empty_context)),
+            is_limited: result.as_ref().is_err_and(|refusal| reader.is_limited(refusal)),
+            ..EventItemDraft::new(
+                audit_info.key.or(named),
+                audit_info.context.unwrap_or(&empty_context),
+            )
         });
         results.push(result);
     }
-    let event = event.key(common_key(&drafts)).items(drafts);
-    // If every item was refused, the audit record says so. The caller still gets each item's
-    // reason.
-    let all_refused = results.iter().all(Result::is_err);
-    let event = match results.first() {
-        Some(Err(refusal)) if all_refused => event.refused(refusal),
-        _ => event,
-    };
-    let mut refusals = results.iter().filter_map(|result| result.as_ref().err());
-    let denial = refusals.find(|refusal| refusal.is_denial());
-    let event = denial.into_iter().fold(event, EventDraft::with_denial_cause);
+    // If nothing else is left of a batch, the node limits it as a whole, and commits nothing.
+    let is_limited = drafts.iter().all(|draft| draft.is_limited);
+    let leaves_out = caller.is_over_refusal_budget && !is_limited;
+    let mut left_out = Vec::new();
+    let mut recorded = Vec::with_capacity(drafts.len());
+    for (position, (draft, result)) in drafts.into_iter().zip(&mut results).enumerate() {
+        if leaves_out && draft.is_limited {
+            *result = Err(Refusal::DenialLimit);
+            left_out.push((position, draft));
+        } else {
+            recorded.push(draft);
+        }
+    }
+    let mut event = add_refusals_of_items(event.with_batch_items(recorded), &results);
+    if !left_out.is_empty() {
+        event = event.parameter("counted_items", &left_out.len().to_string());
+    }
+    (event.is_limited, event.left_out_items) = (is_limited, left_out);
     Ok(reader.allow(proof, event, BatchResults { items: results }))
 }
 
-/// Returns the key that all items use, if they use the same one.
-fn common_key(items: &[EventItemDraft]) -> Option<KeyId> {
-    let first = items.first()?.key?;
-    items.iter().all(|item| item.key == Some(first)).then_some(first)
+/// Adds the cause of the first denial to the event of a batch, and marks the event as refused if
+/// every item was. The caller still gets each item's reason.
+fn add_refusals_of_items<R>(event: EventDraft, results: &[Result<R, Refusal>]) -> EventDraft {
+    let refusals = results.iter().filter_map(|result| result.as_ref().err());
+    let mut recorded = refusals.filter(|refusal| **refusal != Refusal::DenialLimit).peekable();
+    let event = match recorded.peek() {
+        Some(first) if results.iter().all(Result::is_err) => event.refused(first),
+        _ => event,
+    };
+    let denial = recorded.find(|refusal| refusal.is_denial());
+    denial.into_iter().fold(event, EventDraft::with_denial_cause)
 }

@@ -124,6 +124,8 @@ pub fn re_encrypt(
         }
     };
     from.version = Some(source_key.version);
+    // The source's material is not used unless the destination can be, which reads its own.
+    reader.forget_secret_reads();
     let access_request =
         key_operation_request(OPERATION, KeyAlgorithm::Encryption(request.destination_algorithm));
     let encryption_context = Some(&*request.destination_context);

@@ -223,6 +223,8 @@ pub fn sign_batch(
         |signed| signed.key.version,
     )?;
     let results = decided.result.iter_mut().flat_map(|batch| &mut batch.items);
+    // The event has no items for these.
+    let results = results.filter(|result| !matches!(result, Err(Refusal::DenialLimit)));
     for (item, result) in decided.decision.event.items.iter_mut().zip(results) {
         item.message_digest = result.as_mut().ok().and_then(|signed| signed.digest.take());
     }

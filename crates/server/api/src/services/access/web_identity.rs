@@ -77,13 +77,10 @@ impl AccessService {
         });
         let session = session.await;
         if session.as_ref().is_err_and(|status| status.code() == Code::Unauthenticated) {
-            record_refusal(
-                core,
-                &caller,
-                &applicant,
-                &format!("there is no role {}", request.role),
-            )
-            .await;
+            let cause = format!("there is no role {}", request.role);
+            if !record_refusal(core, &caller, &applicant, &cause).await {
+                return Err(errors::denials_limit(Reason::AccessDenied).into());
+            }
         }
         let warning = warning.map(|warning| format!(": {warning}")).unwrap_or_default();
         let session = session.map_err(|status| match status.code() {

@@ -7,9 +7,11 @@ use strongroom_audit::{AuditEventKind, AuditLeaf, LeafOutcome, Operation};
 use strongroom_base::{CertificateId, HistoryId, PrincipalId, RequestId, TokenId, UnixMillis};
 use strongroom_crypto::{AccessKeyId, SecretBytes};
 use strongroom_model::{
-    DecisionContext, KeyReference, PrincipalReference, ReadError, access_key_owner, token_owner,
+    DecisionContext, KeyReference, PrincipalReference, ReadError, access_key_owner, shorten_text,
+    token_owner,
 };
 use strongroom_node::commit::errors;
+use strongroom_operations::SHORTENED_MARKER;
 use strongroom_store_proto::store::AuditBody;
 use strongroom_wire::{
     events::{self, SingleOperation},
@@ -104,8 +106,9 @@ impl CredentialFilter {
                 event.certificate_id.is_empty() && !event.certificate_name.is_empty(),
             ),
             Self::Token(id) => {
-                let has_other_login =
-                    event.parameters.keys().any(|name| name.starts_with("caller_"));
+                // Counts of refusals name no token if their calls had several.
+                let has_other_login = events::is_refusal_counts(event)
+                    || event.parameters.keys().any(|name| name.starts_with("caller_"));
                 (
                     id.to_string(),
                     event.token_id.is_empty() && !event.principal_id.is_empty() && !has_other_login,
@@ -251,10 +254,11 @@ impl AuditEventFilter {
         let has = |(key, value): &(String, String)| {
             body.context.iter().any(|pair| pair.key == *key && pair.value == *value)
         };
+        let is_shortened = body.context.iter().any(|pair| pair.key == SHORTENED_MARKER);
         request_id.is_some_and(|id| body.request_id != id.as_bytes())
             || source_address.is_some_and(|source_address| from() != Some(source_address))
             || credential.is_some_and(|credential| credential.is_absent(&body))
-            || (body.items.is_empty() && !encryption_context.iter().all(has))
+            || (body.items.is_empty() && !is_shortened && !encryption_context.iter().all(has))
     }
 
     /// Matches each operation of an event whose leaf has already matched, and marks the items that
@@ -282,31 +286,51 @@ impl AuditEventFilter {
         fits
     }
 
-    /// Matches one operation of an audit event, such as an item of a batch, by key, outcome, kind,
-    /// encryption context and digest.
+    /// Matches one operation of an audit event, such as an item of a batch, by name, key, outcome,
+    /// kind, encryption context and digest.
     fn match_single_operation(
         &self,
         event: &v1::Event,
         single: SingleOperation<'_>,
         key: Option<&str>,
     ) -> FilterMatch {
-        let has_context = self
-            .encryption_context
-            .iter()
-            .all(|(name, value)| single.context.get(name) == Some(value));
         let kind = match single.item {
             None => &event.kind,
+            Some(_) if events::is_refusal_counts(event) => &event.kind,
             Some(_) if single.is_denied() => AuditEventKind::Denial.name(),
             Some(_) => AuditEventKind::Use.name(),
         };
         let has_rest = key.is_none_or(|key| single.item.is_none() || single.key_id == key)
             && self.refused.is_none_or(|wanted| wanted != single.reason.is_empty())
-            && self.kind.is_none_or(|wanted| wanted.name() == kind);
+            && self.kind.is_none_or(|wanted| wanted.name() == kind)
+            && (self.has_operation(&event.operation) || self.has_operation(single.operation));
         // Without the body, the outcomes of single items are not known.
         let is_rest_known = event.complete || event.item_count == 0;
-        FilterMatch::new(has_context, single.is_context_known)
+        self.match_context(single)
             .min(FilterMatch::new(has_rest, is_rest_known))
             .min(self.match_digest(single))
+    }
+
+    /// Whether the search includes the operation with this name, or the one that it is a batch of.
+    fn has_operation(&self, name: &str) -> bool {
+        self.operations.is_empty()
+            || self.operations.contains(name)
+            || self.operations.contains(events::single_operation_name(name))
+    }
+
+    /// Returns whether an operation's encryption context has all the pairs searched for.
+    fn match_context(&self, single: SingleOperation<'_>) -> FilterMatch {
+        let matches =
+            self.encryption_context.iter().map(|(name, wanted)| match single.context.get(name) {
+                Some(value) if value == wanted => FilterMatch::Yes,
+                // A shortened value still has the digest of the whole.
+                Some(value) => FilterMatch::new(
+                    !single.is_context_known && *value == shorten_text(wanted),
+                    true,
+                ),
+                None => FilterMatch::new(false, single.is_context_known),
+            });
+        matches.min().unwrap_or(FilterMatch::Yes)
     }
 
     /// Returns whether a signing operation signed one of the message digests searched for. It is
@@ -324,8 +348,9 @@ impl AuditEventFilter {
 
     /// Whether an event, or one of its items, can match, judging only by its unencrypted leaf.
     pub(super) fn may_match_leaf(&self, leaf: &AuditLeaf) -> bool {
-        let names = [leaf.operation.name(), leaf.operation.single_operation().name()];
-        let is_named = names.iter().any(|name| self.operations.contains(name));
+        // Only the body says which operations were counted.
+        let is_named =
+            self.has_operation(leaf.operation.name()) || leaf.operation == Operation::CountRefusals;
         let refused = matches!(leaf.outcome, LeafOutcome::Refused(_));
         let fits_whole = self.refused.is_none_or(|wanted| wanted == refused)
             && self.kind.is_none_or(|kind| kind == leaf.kind);
@@ -335,9 +360,7 @@ impl AuditEventFilter {
             leaf.operation.single_operation(),
             Operation::Sign | Operation::SignSshMessage
         );
-        (self.digests.is_empty() || signs)
-            && (self.operations.is_empty() || is_named)
-            && (fits_whole || items_can_differ)
+        (self.digests.is_empty() || signs) && is_named && (fits_whole || items_can_differ)
     }
 }
 

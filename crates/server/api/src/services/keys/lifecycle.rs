@@ -10,7 +10,6 @@ use strongroom_node::commit::{
     errors,
 };
 use strongroom_operations::Reason;
-use strongroom_server_common::statuses;
 use strongroom_wire::v1;
 
 use super::KeysService;
@@ -41,7 +40,7 @@ impl KeysService {
         };
         let mut pending = schedule().await;
         if let Err(refusal) = &pending
-            && statuses::error_info(refusal).reason == Reason::KeyStateInvalid.text()
+            && errors::decided_reason(refusal) == Reason::KeyStateInvalid
             && regions::forget_deleted_replicas(core, &request.key_id).await
         {
             pending = schedule().await;

@@ -19,7 +19,6 @@ use strongroom_node::{
     entropy::{OsEntropy, random_id},
 };
 use strongroom_operations::Reason;
-use strongroom_server_common::statuses;
 use strongroom_wire::v1;
 
 use super::KeysService;
@@ -74,7 +73,7 @@ impl KeysService {
         };
         let mut view = replicate().await;
         if let Err(refusal) = &view
-            && statuses::error_info(refusal).reason == Reason::ReplicaExists.text()
+            && errors::decided_reason(refusal) == Reason::ReplicaExists
             && let Some(key) = regions::parse_multi_region_key_id(&request.key_id)
             && region != core.config.cluster.region
         {

@@ -13,7 +13,7 @@ use tonic::Status;
 use super::{
     AnyResult, AttemptContext, DecideFn, ReadFn, RequestEffect, authenticate, commit_with_retry,
     decide_once, downcast_result, erase_read_outcome, erase_result_type, gathering, read_once,
-    read_type_erased, read_with_retry, require_within_denial_limit,
+    read_type_erased, read_with_retry,
 };
 use crate::{
     commit::{
@@ -103,7 +103,7 @@ async fn run_blocking<T: Send + 'static>(
 ///
 /// # Errors
 ///
-/// The errors of [`read`](super::read) and `run_blocking`, and `DENIAL_LIMIT`.
+/// The errors of [`read`](super::read) and `run_blocking`.
 pub async fn pregenerate_key(
     core: &NodeCore,
     caller: &UnverifiedCaller,
@@ -112,16 +112,10 @@ pub async fn pregenerate_key(
     wanted: impl Fn(&DecisionContext<'_>, &AuthenticatedCaller) -> Result<bool, ReadError> + Send + Sync,
     make: impl FnOnce() + Send + 'static,
 ) -> Result<(), Status> {
-    let view: &ReadFn<'_> = &|ctx, by| {
-        let is_wanted = match require_within_denial_limit(core, by) {
-            Ok(()) => Ok(wanted(ctx, by)?),
-            Err(status) => Err(status),
-        };
-        Ok(Ok(erase_result_type(is_wanted)))
-    };
-    let is_wanted: Result<bool, Status> =
+    let view: &ReadFn<'_> = &|ctx, by| Ok(Ok(erase_result_type(wanted(ctx, by)?)));
+    let is_wanted: bool =
         downcast_result(read_type_erased(core, caller, operation, None, view).await?);
-    if !is_wanted? {
+    if !is_wanted {
         return Ok(());
     }
     let is_rsa = spec.rsa_modulus_bytes().is_some();

@@ -1,6 +1,6 @@
 //! Checks whether a caller's credentials are valid.
 
-use strongroom_base::{PrincipalId, UnixMillis};
+use strongroom_base::UnixMillis;
 use strongroom_model::{
     self as model, AuthenticatedCaller, AuthenticationFailure, DecisionContext,
     PresentedCredentials, ReadError, Refusal,
@@ -66,9 +66,8 @@ pub(super) fn reject_credentials(core: &NodeCore, caller: &UnverifiedCaller) -> 
     errors::refused(&Refusal::Unauthenticated)
 }
 
-/// The principal that valid credentials count for, or why they are rejected. `Ok(None)` if their
-/// rows can't be read yet.
-type CredentialCheck = Result<Option<PrincipalId>, AuthenticationFailure>;
+/// Why credentials are rejected, if they are. Those whose rows can't be read yet are not.
+type CredentialCheck = Result<(), AuthenticationFailure>;
 
 /// Checks the caller's credentials before its request is examined. The decision about the request
 /// verifies them again.
@@ -80,8 +79,8 @@ pub async fn precheck_credentials(
     core: &NodeCore,
     caller: &UnverifiedCaller,
 ) -> Result<CredentialCheck, Status> {
-    if let Ok(principal) = check_credentials_locally(core, caller, UnixMillis(0))? {
-        return Ok(Ok(principal));
+    if check_credentials_locally(core, caller, UnixMillis(0))?.is_ok() {
+        return Ok(Ok(()));
     }
     // This node's state may lag, so check again after a ReadIndex.
     let stamp = read_index_time(core, caller).await?;
@@ -92,8 +91,7 @@ pub async fn precheck_credentials(
     Ok(found)
 }
 
-/// Authenticates the caller against this node's state, which may lag, and returns the principal
-/// that the credentials count for.
+/// Authenticates the caller against this node's state, which may lag.
 fn check_credentials_locally(
     core: &NodeCore,
     caller: &UnverifiedCaller,
@@ -103,5 +101,5 @@ fn check_credentials_locally(
     let rows = context.rows();
     // Rows that can't be read yet are left to the decision.
     let found = authenticate(core, &context.decision_context(&rows), caller);
-    Ok(found.map_or(Ok(None), |found| found.map(|by| Some(by.accountable_id()))))
+    Ok(found.map_or(Ok(()), |found| found.map(drop)))
 }

@@ -1,57 +1,11 @@
-//! Limits the rate of recorded denials for each principal, and the rate of share entry.
-//!
-//! A denial is a committed audit record, so it costs a quorum as much as a key operation. A caller
-//! without permissions must not be able to cause that cost at will. Above its rate, a principal's
-//! requests are refused before any policy or cryptography runs, and are only counted.
-//!
-//! Other refusals don't count. Outsiders control how often an application that verifies their data
-//! is refused, so they could otherwise lock it out.
+//! A thread-safe rate limit, and the limits on entering shares.
 
 use std::{collections::HashMap, net::IpAddr, time::Instant};
 
 use parking_lot::Mutex;
-use strongroom_base::{PrincipalId, limits};
-use strongroom_model::{Refusal, RefusalClass};
+use strongroom_base::limits;
 use strongroom_net::source_network;
 use strongroom_server_common::token_bucket::TokenBucket;
-
-/// Limits the rate of denials, with one token bucket for each of a limited number of principals.
-#[derive(Default)]
-pub struct DenialLimits {
-    /// How many more denials each recently denied principal may cause before its requests are
-    /// throttled.
-    buckets: Mutex<HashMap<PrincipalId, TokenBucket>>,
-}
-
-impl DenialLimits {
-    /// Whether `principal` is within its denial limit at `now`, so that its request may proceed.
-    pub fn is_within_limit(&self, principal: PrincipalId, now: Instant) -> bool {
-        let mut buckets = self.buckets.lock();
-        buckets.get_mut(&principal).is_none_or(|bucket| bucket.has_token(now))
-    }
-
-    /// Counts a refusal against `principal`, if it was for lack of permission.
-    pub fn record_refusal(&self, principal: PrincipalId, refusal: &Refusal, now: Instant) {
-        if refusal.class() == RefusalClass::PermissionDenied {
-            self.record_denial(principal, now);
-        }
-    }
-
-    /// Charges one denied request to the principal's token bucket, unless too many principals are
-    /// tracked already.
-    fn record_denial(&self, principal: PrincipalId, now: Instant) {
-        let mut buckets = self.buckets.lock();
-        if buckets.len() >= limits::DENIAL_PRINCIPALS_MAX && !buckets.contains_key(&principal) {
-            // A bucket that would be full again is not needed.
-            buckets.retain(|_, bucket| !bucket.is_full(now));
-            if buckets.len() >= limits::DENIAL_PRINCIPALS_MAX {
-                return;
-            }
-        }
-        let (rate, burst) = (limits::DENIALS_PER_SECOND.into(), limits::DENIALS_BURST.into());
-        buckets.entry(principal).or_insert_with(|| TokenBucket::new(rate, burst, now)).charge(now);
-    }
-}
 
 /// A thread-safe token bucket: `rate` permits per second, in bursts of up to `rate`.
 pub(crate) struct RateLimit(Mutex<TokenBucket>);
@@ -117,49 +71,7 @@ impl ShareEntryLimiter {
 mod tests {
     use std::time::Duration;
 
-    use strongroom_audit::Operation;
-    use strongroom_model::Role;
-
     use super::*;
-
-    #[test]
-    fn forged_messages_lock_nobody_out_who_verifies_them() {
-        let limits = DenialLimits::default();
-        let (application, now) = (PrincipalId::from_bytes([1; 16]), Instant::now());
-        let refuse = |refusal: &Refusal| {
-            (0..=limits::DENIALS_BURST)
-                .for_each(|_| limits.record_refusal(application, refusal, now));
-            limits.is_within_limit(application, now)
-        };
-        for refusal in [
-            Refusal::InvalidSignature,
-            Refusal::InvalidMac,
-            Refusal::InvalidCiphertext,
-            Refusal::IncorrectKey,
-            Refusal::DryRun,
-            Refusal::KeyNotFound,
-        ] {
-            assert!(refuse(&refusal), "{refusal}");
-        }
-        let role = Role::Auditor;
-        assert!(!refuse(&Refusal::AccessDenied { role, operation: Operation::Verify }));
-    }
-
-    #[test]
-    fn a_principal_over_its_burst_waits_for_its_rate_and_others_do_not() {
-        let limits = DenialLimits::default();
-        let (loud, quiet) = (PrincipalId::from_bytes([1; 16]), PrincipalId::from_bytes([2; 16]));
-        let start = Instant::now();
-        let mut denials = 0;
-        while limits.is_within_limit(loud, start) {
-            limits.record_denial(loud, start);
-            denials += 1;
-        }
-        assert_eq!(denials, limits::DENIALS_BURST);
-        assert!(limits.is_within_limit(quiet, start));
-        let later = start + Duration::from_secs(1);
-        assert!(limits.is_within_limit(loud, later));
-    }
 
     #[test]
     fn a_peer_over_its_rate_leaves_shares_of_others_be() {
