@@ -131,7 +131,10 @@ fn the_record_of_the_largest_batch_stays_within_its_bounds() {
     let caller = world.now.login(&user);
     let large = Context::new([("k".into(), "v".repeat(limits::CONTEXT_BYTES_MAX - 20))]);
     let large = std::sync::Arc::new(large.unwrap());
-    let item = DecryptRequest::new(vec![1; 100], large, None).unwrap();
+    let plaintext = SecretBytes::copy_from(b"x");
+    let request = EncryptRequest::new(key_ref(world.key(&root)), plaintext, large.clone()).unwrap();
+    let encrypted = world.administer(&user, |ctx, by, entropy| encrypt(ctx, by, &request, entropy));
+    let item = DecryptRequest::new(encrypted.unwrap().blob, large, None).unwrap();
     let request = DecryptBatchRequest::new(vec![item; limits::BATCH_ITEMS_MAX]).unwrap();
     let decided = decrypt_batch(&world.now.context(), &caller, &request).unwrap();
     let encoded = encode_transaction(&decided.decision, &circumstances(), [5; 16], &mut world.now);
@@ -181,7 +184,7 @@ fn token_certificate_and_request_add_at_most_a_tenth_to_a_key_operation() {
         certificate: Some(CertificateId(7)),
         method: "Encrypt",
         request: vec![0x20, 1],
-        notes: Vec::new(),
+        ..CallDetails::default()
     };
     let with = bytes(record_in(&AttemptMetadata { details: Some(details), ..circumstances() }));
     let without = bytes(record());

@@ -23,6 +23,7 @@ mod multi_region;
 mod names;
 mod objects;
 mod policies;
+mod refusals;
 mod retirement;
 mod rotation;
 mod safe_defaults;

@@ -49,6 +49,7 @@ mod objects;
 mod production;
 mod programs;
 mod recipes;
+mod refusals;
 mod releases;
 mod restarts;
 mod retired_versions;

@@ -1,7 +1,7 @@
 //! The rights of who signed a request decide, and the audit log names the signer.
 
 use serde_json::json;
-use strongroom_base::limits::DENIALS_BURST;
+
 use strongroom_testkit::{StatusExt as _, evidence};
 use strongroom_wire::v1::{DetachPolicyRequest, PutPolicyRequest, detach_policy_request::Holder};
 
@@ -125,17 +125,19 @@ mod extended {
         }
         bucket_policies_allow_and_deny(&site, &reader).await;
 
-        // The gateway has no data key without a signed request, and one caller can't get it throttled.
+        // The gateway has no data key without a signed request, and a caller's denials throttle
+        // neither the gateway nor that caller's allowed requests.
         let gateway = site.cluster.node(1).caller().with_token(&site.token);
         let direct = gateway
             .data_key("alias/strongroom/s3", &[("aws:s3:arn", "a"), ("strongroom:s3", "records")])
             .await;
         assert_eq!(direct.map(drop).unwrap_err().reason(), "ACCESS_DENIED");
-        for _ in 0..DENIALS_BURST / 8 {
+        for _ in 0..25 {
             let denied = futures::future::join_all(
                 (0..48).map(|_| reader.download("/data/closed", Sse::S3)),
             );
             assert!(denied.await.iter().all(Result::is_err));
+            reader.download(&path(Sse::S3), Sse::S3).await.unwrap();
             site.client.download("/data/closed", Sse::S3).await.unwrap();
         }
         let (policy_name, holder) =

@@ -112,6 +112,8 @@ async fn a_refused_sign_in_leaves_an_event_at_a_limited_rate() {
     }
     let allowed = 11 + began.elapsed().as_secs();
     let events = site.administer("Audit/ListEvents", json!({ "limit": 1000 })).await.to_string();
-    assert!((10..=allowed).contains(&(events.matches("no role flood").count() as u64)));
+    let recorded = events.matches("no role flood").count() as u64;
+    assert!((10..=allowed).contains(&recorded));
+    crate::refusals::wait_for_counts(&site.administrator(), 60 - recorded).await;
     site.finish().await;
 }

@@ -47,7 +47,7 @@ impl Team {
     }
 }
 
-/// Waits while the caller has had too many denials. Only time lifts that limit.
+/// Repeats a refused call until its event fits the budget for refusals, which only time refills.
 async fn patiently(caller: &Caller, method: &str, request: &Value) -> Result<Value, Status> {
     loop {
         match caller.call(method, request.clone()).await {
