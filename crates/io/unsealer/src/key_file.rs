@@ -1,5 +1,7 @@
 //! An unsealer whose key is in a file, which may be a systemd credential.
 
+mod content;
+
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
@@ -7,7 +9,7 @@ use std::{
 
 use anyhow::{Context as _, ensure};
 use strongroom_crypto::UnsealerKey;
-use strongroom_files::{read, text};
+use strongroom_files::read;
 use tokio::sync::Mutex;
 
 use crate::{UnsealerConfig, run_blocking_exclusively};
@@ -59,16 +61,13 @@ pub(crate) async fn read_key_file(
         require_outside_data_dir(&path, &data_dir)?;
         let bytes = read::file(&path, KEY_FILE_BYTES_MAX)
             .with_context(|| format!("can't read {}", path.display()))?;
-        // Text yields the same key whatever its encoding and surrounding whitespace. Wrapped keys
-        // depend on this rule, so it must never change.
-        let text = text::decode(&bytes).ok().filter(|it| text::trim(it).is_ascii());
-        let content = text.as_ref().map_or(&bytes[..], |it| text::trim(it).as_bytes());
+        let content = content::key_file_content(&bytes);
         ensure!(
             content.len() >= KEY_FILE_BYTES_MIN,
             "{} has fewer than {KEY_FILE_BYTES_MIN} bytes: create it with `openssl rand -base64 32`",
             path.display()
         );
-        Ok(UnsealerKey::from_key_file(content))
+        Ok(UnsealerKey::from_key_file(&content))
     })
     .await
 }
