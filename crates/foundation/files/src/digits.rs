@@ -1,51 +1,46 @@
 //! Lenient decoding of the base64 and hexadecimal text that users provide.
 
+use std::sync::LazyLock;
+
 use data_encoding::{BASE64_NOPAD, Encoding, HEXLOWER_PERMISSIVE};
 use zeroize::Zeroizing;
 
-use crate::text::is_invisible;
+use crate::text::{filter_map_chars, is_invisible};
+
+/// Base64 without padding, in the standard or the URL-safe alphabet.
+static BASE64_ANY_ALPHABET: LazyLock<Encoding> = LazyLock::new(|| {
+    let mut specification = BASE64_NOPAD.specification();
+    specification.translate.from.push_str("-_");
+    specification.translate.to.push_str("+/");
+    specification.encoding().expect("the two characters are not in the alphabet")
+});
 
 /// Decodes base64 (RFC 4648) in the standard or the URL-safe alphabet, with or without padding.
 /// White space and invisible characters are ignored. Returns `None` if the text is not base64.
 #[must_use]
 pub fn base64(text: &str) -> Option<Zeroizing<Vec<u8>>> {
-    let mut digits = strip_whitespace(text)?;
-    for digit in digits.iter_mut() {
-        match digit {
-            b'-' => *digit = b'+',
-            b'_' => *digit = b'/',
-            _ => {}
-        }
-    }
-    let padding = digits.iter().rev().take_while(|digit| **digit == b'=').count();
-    if padding > 2 || (padding > 0 && !digits.len().is_multiple_of(4)) {
-        return None;
-    }
-    decode_with(&BASE64_NOPAD, &digits[..digits.len() - padding])
+    let padded = strip_whitespace(text);
+    let digits = padded.trim_end_matches('=');
+    let is_whole = [digits.len(), digits.len().next_multiple_of(4)].contains(&padded.len());
+    decode_with(&BASE64_ANY_ALPHABET, digits).filter(|_| is_whole)
 }
 
 /// Decodes hexadecimal in upper or lower case. White space and invisible characters are ignored.
 /// Returns `None` if the text is not hexadecimal.
 #[must_use]
 pub fn hexadecimal(text: &str) -> Option<Zeroizing<Vec<u8>>> {
-    decode_with(&HEXLOWER_PERMISSIVE, &strip_whitespace(text)?)
+    decode_with(&HEXLOWER_PERMISSIVE, &strip_whitespace(text))
 }
 
-/// Removes white space and invisible characters. Returns `None` if a remaining character is not
-/// ASCII.
-fn strip_whitespace(text: &str) -> Option<Zeroizing<Vec<u8>>> {
-    let mut digits = Zeroizing::new(Vec::with_capacity(text.len()));
-    for c in text.chars().filter(|c| !c.is_whitespace() && !is_invisible(*c)) {
-        digits.push(u8::try_from(c).ok().filter(u8::is_ascii)?);
-    }
-    Some(digits)
+fn strip_whitespace(text: &str) -> Zeroizing<String> {
+    filter_map_chars(text, |c| (!c.is_whitespace() && !is_invisible(c)).then_some(c))
 }
 
 /// Decodes base64 or hexadecimal digits into a buffer that is wiped on drop. Returns `None` if they
 /// are malformed.
-fn decode_with(encoding: &Encoding, digits: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
+fn decode_with(encoding: &Encoding, digits: &str) -> Option<Zeroizing<Vec<u8>>> {
     let mut bytes = Zeroizing::new(vec![0; encoding.decode_len(digits.len()).ok()?]);
-    let written = encoding.decode_mut(digits, &mut bytes).ok()?;
+    let written = encoding.decode_mut(digits.as_bytes(), &mut bytes).ok()?;
     bytes.truncate(written);
     Some(bytes)
 }

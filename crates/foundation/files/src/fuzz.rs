@@ -14,7 +14,8 @@ fn bundle(random: &mut Random) -> Vec<u8> {
         let body = random.pick(&["AQID", "MAA=", "MAEB", "Proc-Type: 4,ENCRYPTED\n\nMAEB"]);
         file += &format!("-----BEGIN {label}-----\n{body}\n-----END {label}-----\n");
     }
-    let utf16: Vec<u8> = file.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let marked = format!("\u{feff}{file}");
+    let utf16: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
     match random.below(8) {
         0 | 1 => utf16,
         // Appended by a shell in an encoding of its own.

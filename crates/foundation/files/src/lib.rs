@@ -4,8 +4,7 @@
 //! |---|---|
 //! | [`text`] | reads text in the encodings that editors save, and drops invisible characters |
 //! | [`digits`] | decodes base64 in either alphabet, and hexadecimal |
-//! | [`pem`] | extracts certificates and keys from PEM, ignoring the text around them |
-//! | `public_key` | converts public keys to the formats of other programs |
+//! | [`pem`] | extracts certificates and keys from PEM, ignoring the text around them, and writes PEM |
 //! | [`environment`] | reads variables, and cleans up what environment files leave in them |
 //! | `configuration` | merges a TOML file, variables and flags |
 //! | `toml_text` | guards a TOML parser against deep nesting, and shortens its errors |
@@ -23,8 +22,6 @@ pub mod environment;
 #[cfg(test)]
 mod fuzz;
 pub mod pem;
-#[cfg(feature = "public-keys")]
-pub mod public_key;
 pub mod read;
 mod target;
 pub mod text;

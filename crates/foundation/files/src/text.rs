@@ -3,14 +3,18 @@
 
 use std::fmt;
 
+use encoding_rs::{DecoderResult, UTF_8};
 use zeroize::Zeroizing;
 
 /// Why bytes can't be decoded as text. Never contains the bytes, which may be secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TextError {
-    /// The input contains zero bytes or control characters.
-    #[error("it is binary, not text")]
+    /// The input has zero bytes or control characters.
+    #[error(
+        "it is binary, or text in an unsupported encoding such as UTF-16 without a byte-order \
+         mark: save text as UTF-8"
+    )]
     Binary,
     /// The input is probably in a legacy encoding, such as Windows-1252. It is impossible to tell
     /// which one.
@@ -19,92 +23,21 @@ pub enum TextError {
         /// The first line that is not valid UTF-8, counted from 1.
         line: usize,
     },
-    /// The input is truncated or damaged UTF-16.
-    #[error("it is damaged UTF-16: save the file as UTF-8")]
-    Utf16,
-    /// The input is UTF-32, which is not supported.
-    #[error("it is UTF-32: save the file as UTF-8")]
-    Utf32,
-    /// The input mixes UTF-16 with another encoding, because a shell appended to the file in its
-    /// own encoding.
-    #[error(
-        "the encoding changes on line {line}, as `>>` in PowerShell causes it: put the file \
-         together again, with every part in UTF-8"
-    )]
-    Mixed {
-        /// The first line in the other encoding, counted from 1.
-        line: usize,
-    },
 }
 
-/// Decodes UTF-8 and UTF-16, with or without a byte-order mark. The mark is dropped.
+/// Decodes UTF-8, or UTF-16 with a byte-order mark, into memory that is wiped on drop. The mark is
+/// dropped.
 pub fn decode(bytes: &[u8]) -> Result<Zeroizing<String>, TextError> {
-    let text = match bytes {
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => return Err(TextError::Utf32),
-        [0xff, 0xfe, rest @ ..] => decode_utf16(rest, u16::from_le_bytes)?,
-        [0xfe, 0xff, rest @ ..] => decode_utf16(rest, u16::from_be_bytes)?,
-        // Text contains no zero characters: only in UTF-16 is every second byte zero.
-        [1..=255, 0, ..] => decode_utf16(bytes, u16::from_le_bytes)?,
-        [0, 1..=255, ..] => decode_utf16(bytes, u16::from_be_bytes)?,
-        _ => decode_utf8(bytes)?,
-    };
-    if text.contains('\0') { Err(classify_non_text(bytes)) } else { Ok(text) }
-}
-
-/// Whether [`decode`] treats these bytes as UTF-16.
-pub(crate) fn is_utf16(bytes: &[u8]) -> bool {
-    matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [1..=255, 0, ..] | [0, 1..=255, ..])
-}
-
-/// Decodes a user's text file as UTF-8 without its byte-order mark, into memory that is wiped on
-/// drop.
-fn decode_utf8(bytes: &[u8]) -> Result<Zeroizing<String>, TextError> {
-    let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
-    match std::str::from_utf8(bytes) {
-        Ok(text) => Ok(Zeroizing::new(text.to_owned())),
-        Err(_) if bytes.iter().any(|byte| *byte < b'\t') => Err(classify_non_text(bytes)),
-        Err(error) => {
-            let before = &bytes[..error.valid_up_to()];
-            Err(TextError::NotUtf8 { line: line_number_after(before) })
-        }
+    let mut decoder = UTF_8.new_decoder();
+    // Allocate once, because a growing string would leave unwiped copies behind.
+    let capacity = decoder.max_utf8_buffer_length_without_replacement(bytes.len());
+    let mut text = Zeroizing::new(String::with_capacity(capacity.expect("the input is in memory")));
+    match decoder.decode_to_string_without_replacement(bytes, &mut text, true).0 {
+        // Zero bytes are valid UTF-8, but no editor writes them into text.
+        DecoderResult::InputEmpty if !text.contains('\0') => Ok(text),
+        _ if bytes.iter().any(|byte| *byte < b'\t') => Err(TextError::Binary),
+        _ => Err(TextError::NotUtf8 { line: 1 + text.matches('\n').count() }),
     }
-}
-
-/// Chooses the error for input with zero bytes or control characters: mixed encodings, or binary
-/// data.
-fn classify_non_text(bytes: &[u8]) -> TextError {
-    let is_text = |byte: u8| byte.is_ascii_graphic() || byte.is_ascii_whitespace();
-    match bytes.iter().position(|byte| *byte == 0) {
-        // Text, then two ASCII characters of UTF-16 as Windows writes them.
-        Some(zero @ 1..) if !is_utf16(bytes) => match &bytes[zero - 1..] {
-            [first, 0, second, 0, ..] if is_text(*first) && is_text(*second) => {
-                TextError::Mixed { line: line_number_after(&bytes[..zero]) }
-            }
-            _ => TextError::Binary,
-        },
-        _ => TextError::Binary,
-    }
-}
-
-/// Number of the line that follows `before`, counted from 1.
-pub(crate) fn line_number_after(before: &[u8]) -> usize {
-    1 + before.iter().filter(|byte| **byte == b'\n').count()
-}
-
-/// Decodes a user's text file as UTF-16, into memory that is wiped on drop. `read_code_unit` sets
-/// the byte order.
-fn decode_utf16(
-    bytes: &[u8],
-    read_code_unit: fn([u8; 2]) -> u16,
-) -> Result<Zeroizing<String>, TextError> {
-    let (pairs, []) = bytes.as_chunks::<2>() else { return Err(TextError::Utf16) };
-    // Allocate once: a growing string would leave unwiped copies behind. A UTF-16 code unit needs
-    // at most three bytes in UTF-8.
-    let mut text = Zeroizing::new(String::with_capacity(pairs.len() * 3));
-    for decoded in char::decode_utf16(pairs.iter().copied().map(read_code_unit)) {
-        text.push(decoded.map_err(|_| TextError::Utf16)?);
-    }
-    Ok(text)
 }
 
 /// True for characters that take no space on a screen: byte-order marks, zero-width spaces and
@@ -169,7 +102,10 @@ pub fn normalise_words(text: &str) -> Zeroizing<String> {
 ///
 /// A replacement must not be longer than the original character. Otherwise the string could
 /// reallocate and leave an unwiped copy.
-fn filter_map_chars(text: &str, change: impl Fn(char) -> Option<char>) -> Zeroizing<String> {
+pub(crate) fn filter_map_chars(
+    text: &str,
+    change: impl Fn(char) -> Option<char>,
+) -> Zeroizing<String> {
     let mut new = Zeroizing::new(String::with_capacity(text.len()));
     for c in text.chars().filter_map(change) {
         new.push(c);
@@ -232,21 +168,21 @@ mod tests {
 
     #[test]
     fn what_is_no_text_is_refused_by_its_cause() {
-        let refused = |bytes: &[u8]| decode(bytes).unwrap_err();
-        assert_eq!(refused(b"\x89PNG\r\n\x1a\n\0\0"), TextError::Binary);
-        assert_eq!(refused(b"ab\0"), TextError::Binary);
-        assert_eq!(refused(b"a = 1\n# gr\xfcn\n"), TextError::NotUtf8 { line: 2 });
-        assert_eq!(refused(b"\xff\xfea"), TextError::Utf16);
-        assert_eq!(refused(b"\xff\xfe\x00\xd8"), TextError::Utf16);
-        assert_eq!(refused(b"\xff\xfe\0\0a\0\0\0"), TextError::Utf32);
-    }
-
-    #[test]
-    fn text_with_utf16_behind_it_is_refused_with_the_line() {
-        for (text, mark) in [("id = 1\n", ""), ("# grün\r\n", "\u{feff}")] {
-            let added = utf16(&format!("{mark}x = 1\r\n"), u16::to_le_bytes);
-            let file = [text.as_bytes(), &added].concat();
-            assert_eq!(decode(&file).unwrap_err(), TextError::Mixed { line: 2 }, "{text:?}");
+        let appended = [TEXT.as_bytes(), &utf16("\u{feff}x = 1\r\n", u16::to_le_bytes)].concat();
+        for (what, bytes) in [
+            ("an image", &b"\x89PNG\r\n\x1a\n\0\0"[..]),
+            ("a zero byte", b"ab\0"),
+            ("UTF-16 without a mark", &utf16(TEXT, u16::to_le_bytes)),
+            ("the other byte order", &utf16("id = 1", u16::to_be_bytes)),
+            ("UTF-16 that is cut short", b"\xff\xfea\0b"),
+            ("half of a surrogate pair", b"\xff\xfe\x00\xd8"),
+            ("UTF-32", b"\xff\xfe\0\0a\0\0\0"),
+            ("UTF-16 after UTF-8", &appended),
+        ] {
+            assert_eq!(decode(bytes).unwrap_err(), TextError::Binary, "{what}");
+        }
+        for bytes in [&b"a = 1\n# gr\xfcn\n"[..], b"\xef\xbb\xbfa = 1\r\n\xc3"] {
+            assert_eq!(decode(bytes).unwrap_err(), TextError::NotUtf8 { line: 2 });
         }
     }
 
@@ -258,8 +194,6 @@ mod tests {
             marked.as_bytes().to_vec(),
             utf16(&marked, u16::to_le_bytes),
             utf16(&marked, u16::to_be_bytes),
-            utf16(TEXT, u16::to_le_bytes),
-            utf16(TEXT, u16::to_be_bytes),
         ] {
             assert_eq!(decode(&bytes).unwrap().as_str(), TEXT, "{bytes:?}");
         }

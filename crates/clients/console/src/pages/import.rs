@@ -10,7 +10,7 @@ use axum::{
 };
 use data_encoding::BASE64;
 use jiff::{Timestamp, civil::Date, tz::TimeZone};
-use strongroom_files::{digits, public_key::to_pem};
+use strongroom_files::{digits, pem};
 use strongroom_wire::v1::{
     DeleteImportedKeyMaterialRequest, DescribeKeyRequest, ExpirationModel,
     GetParametersForImportRequest, GetParametersForImportResponse, ImportKeyMaterialRequest,
@@ -57,7 +57,7 @@ impl ImportWrappingKey {
         Self {
             token: BASE64.encode(&response.import_token),
             public_key: BASE64.encode(&response.public_key),
-            pem: to_pem(&response.public_key),
+            pem: pem::public_key_to_pem(&response.public_key),
             valid_to_ms: response.parameters_valid_to_ms,
         }
     }
@@ -69,7 +69,7 @@ impl ImportWrappingKey {
         (!token.is_empty()).then(|| Self {
             token: token.to_owned(),
             public_key: form.text("public_key").to_owned(),
-            pem: to_pem(&der),
+            pem: pem::public_key_to_pem(&der),
             valid_to_ms: form.text("valid_to_ms").parse().unwrap_or_default(),
         })
     }

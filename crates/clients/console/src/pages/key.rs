@@ -16,8 +16,9 @@ use strongroom_admin_workflows::{
     key_users::{self, KeyUser},
     names,
 };
-use strongroom_files::public_key::{PublicKey, to_pem};
+use strongroom_files::pem;
 use strongroom_operations::Operation;
+use strongroom_ssh::SshPublicKey;
 use strongroom_wire::v1::*;
 
 use self::{
@@ -211,8 +212,12 @@ async fn content(
         }
         "public-key" => {
             let der = api.send(GetPublicKeyRequest { key_id: key_id.clone() }).await?.public_key;
-            let openssh = PublicKey::parse(&der).and_then(|public| public.to_openssh(&key_id));
-            Tab::PublicKey { pem: to_pem(&der), openssh: openssh.unwrap_or_default() }
+            let openssh =
+                SshPublicKey::from_der(&der).map(|key| format!("{} {key_id}\n", key.to_line()));
+            Tab::PublicKey {
+                pem: pem::public_key_to_pem(&der),
+                openssh: openssh.unwrap_or_default(),
+            }
         }
         "aliases" => Tab::Aliases,
         "history" => Tab::History(

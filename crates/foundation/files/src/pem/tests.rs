@@ -33,11 +33,14 @@ fn no_section_is_passed_over_because_its_border_is_damaged() {
     let older =
         [&b"\x97\x97BEGIN CERTIFICATE"[..], &bundle.as_bytes()["-----BEGIN CERTIFICATE".len()..]];
     assert_eq!(certificates(&older.concat()), Err(border(1)));
-    let cut_short = |line| PemError::CutShort { label: CERTIFICATE_PEM_LABEL.to_owned(), line };
-    assert_eq!(refused(&bundle.replacen("-----END CERTIFICATE-----\n", "", 1)), cut_short(1));
-    assert_eq!(refused(&bundle[..bundle.len() - 30]), cut_short(4));
+
+    assert_eq!(refused(&bundle.replacen("-----END CERTIFICATE-----\n", "", 1)), border(1));
+    assert_eq!(refused(&bundle[..bundle.len() - 30]), border(4));
     let damaged = PemError::Damaged { label: CERTIFICATE_PEM_LABEL.to_owned(), line: 4 };
     assert_eq!(refused(&bundle.replace(B, "BAU%")), damaged);
+    assert_eq!(refused(&bundle.replace(B, "MA\u{fffd}EC")), damaged);
+    assert_eq!(refused(&bundle.replace("-----", "\u{2014}\u{2013}")), border(1));
+    assert_eq!(refused(&bundle.replacen("END CERTIFICATE", "END PUBLIC KEY", 1)), border(1));
 }
 
 #[test]
@@ -45,18 +48,18 @@ fn a_section_in_another_encoding_than_the_file_is_not_passed_over() {
     let (a, b) = (block(CERTIFICATE_PEM_LABEL, A), block(CERTIFICATE_PEM_LABEL, B));
     let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
     let marked = format!("\u{feff}{b}");
-    for (file, line) in [
-        ([a.as_bytes(), &utf16(&b)].concat(), 4),
-        ([a.as_bytes(), &utf16(&marked)].concat(), 4),
-        ([a.trim_end().as_bytes(), &utf16(&b)].concat(), 3),
-        ([&utf16(&marked)[..], a.as_bytes()].concat(), 4),
-        ([&utf16(&b)[..], b"# added\n", a.as_bytes()].concat(), 4),
+    for file in [
+        utf16(&a),
+        [a.as_bytes(), &utf16(&b)].concat(),
+        [a.as_bytes(), &utf16(&marked)].concat(),
+        [a.trim_end().as_bytes(), &utf16(&b)].concat(),
+        [&utf16(&marked)[..], a.as_bytes()].concat(),
+        [&utf16(&b)[..], b"# added\n", a.as_bytes()].concat(),
     ] {
-        let error = PemError::Encoding(TextError::Mixed { line });
-        assert_eq!(certificates(&file), Err(error), "{}", file.escape_ascii());
+        assert_eq!(certificates(&file), Err(PemError::MixedEncodings), "{}", file.escape_ascii());
     }
     let cut = utf16(&marked);
-    assert_eq!(certificates(&cut[..cut.len() - 1]), Err(PemError::Encoding(TextError::Utf16)));
+    assert_eq!(certificates(&cut[..cut.len() - 1]), Err(PemError::Encoding(TextError::Binary)));
 }
 
 #[test]
@@ -104,7 +107,7 @@ fn every_certificate_of_a_bundle_is_read_however_it_was_saved() {
     for file in [
         bundle.as_bytes().to_vec(),
         utf16(&marked),
-        utf16(&bundle),
+        [&b"\xef\xbb\xbf"[..], &latin_1].concat(),
         marked.into_bytes(),
         two_marks.into_bytes(),
         latin_1,
@@ -112,6 +115,12 @@ fn every_certificate_of_a_bundle_is_read_however_it_was_saved() {
         bundle.replace('\n', "\r\n").into_bytes(),
         bundle.replace('\n', "\r").into_bytes(),
         bundle.replace('\n', "\\n").into_bytes(),
+        bundle.replace('\n', "\\r\\n").into_bytes(),
+        bundle.replace('\n', "\n\n").into_bytes(),
+        bundle.replace('\n', "\r\n\r\n").into_bytes(),
+        bundle.replace('\n', "\n    ").into_bytes(),
+        bundle.replace('\n', " ").into_bytes(),
+        format!("{bundle}\0").into_bytes(),
         bundle.replace(A, "\u{a0}MA\u{200b}EB ").into_bytes(),
         bundle.replace("CERTIFICATE", "X509 CERTIFICATE").into_bytes(),
     ] {

@@ -67,15 +67,16 @@ pub(super) const TABLE: &[ImportRule] = &[
     row("secmem", &[], Only(&["libc"])),
     row(
         "files",
-        &[],
+        &["secmem"],
         Only(&[
             "config",
             "data-encoding",
+            "encoding_rs",
+            "pem",
             "serde",
             "tempfile",
             "thiserror",
             "toml_parser",
-            "x509-parser",
             "zeroize",
         ]),
     ),
@@ -154,6 +155,8 @@ pub(super) const TABLE: &[ImportRule] = &[
     row(
         "console",
         &[
+            "base",
+            "ssh",
             "server-common",
             "files",
             "oidc",

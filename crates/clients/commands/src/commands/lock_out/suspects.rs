@@ -138,9 +138,14 @@ impl LockOutTargets {
                 has_any = true;
             }
         }
-        if let Ok(text) = text::decode(&bytes) {
-            has_any |=
-                self.add_credentials(text.as_str(), &format!("a credential in {}", path.display()));
+        match text::decode(&bytes) {
+            Ok(text) => {
+                has_any |= self
+                    .add_credentials(text.as_str(), &format!("a credential in {}", path.display()))
+            }
+            // PEM files may have comments in any encoding.
+            Err(_) if has_any => {}
+            Err(error) => return Err(error.into()),
         }
         ensure!(
             has_any,
