@@ -1,12 +1,12 @@
 //! The responses and errors of AWS IAM (API version 2010-05-08). IAM requests are form-encoded,
 //! like those of STS.
 
-use std::fmt::{Display, Write as _};
+use std::fmt::Display;
 
 use strongroom_operations::Reason;
 use zeroize::Zeroizing;
 
-use crate::{RefusalDetails, StsError, sts::xml_element};
+use crate::{RefusalDetails, StsError, signature::percent_encode, sts::xml_element};
 
 /// The value of the `Version` parameter in IAM requests.
 pub const VERSION: &str = "2010-05-08";
@@ -37,15 +37,7 @@ impl IamXmlBuilder {
 
     /// Appends a policy document. IAM percent-encodes documents, and its clients decode them.
     pub fn document(self, name: &str, json: &str) -> Self {
-        let mut encoded = String::new();
-        for byte in json.trim_start_matches('\u{feff}').bytes() {
-            if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-                encoded.push(byte.into());
-            } else {
-                let _ = write!(encoded, "%{byte:02X}");
-            }
-        }
-        self.text(name, encoded)
+        self.text(name, percent_encode(json.trim_start_matches('\u{feff}')))
     }
 
     /// Appends a nested structure.

@@ -14,7 +14,7 @@ use aws_lc_rs::{constant_time::verify_slices_are_equal, hmac};
 use data_encoding::HEXLOWER_PERMISSIVE;
 use zeroize::Zeroizing;
 
-pub(crate) use self::canonical::percent_decode;
+pub(crate) use self::canonical::{percent_decode, percent_encode};
 pub use self::signer::RequestSigner;
 use self::{
     canonical::{canonical_request_hash, split_query},

@@ -299,20 +299,12 @@ pub fn sts_response(action: &str, parts: &[(&str, &str)], request_id: &str) -> Z
 
 /// Formats an XML element, escaping its text.
 pub(crate) fn xml_element(name: &str, text: &str) -> String {
-    let mut out = format!("<{name}>");
-    for char in text.chars() {
-        match char {
-            '&' => out.push_str("&amp;"),
-            '<' => out.push_str("&lt;"),
-            '>' => out.push_str("&gt;"),
-            '"' => out.push_str("&quot;"),
-            '\r' => out.push_str("&#13;"),
-            // XML can't represent these characters, even escaped.
-            '\0'..='\u{8}' | '\u{b}'..='\u{1f}' | '\u{fffe}' | '\u{ffff}' => out.push('\u{fffd}'),
-            char => out.push(char),
-        }
-    }
-    out + &format!("</{name}>")
+    // XML can't represent these characters, even escaped.
+    let is_illegal =
+        |c: char| matches!(c, '\0'..='\u{8}' | '\u{b}'..='\u{1f}' | '\u{fffe}' | '\u{ffff}');
+    let text =
+        Zeroizing::new(quick_xml::escape::partial_escape(text).replace(is_illegal, "\u{fffd}"));
+    ["<", name, ">", text.as_str(), "</", name, ">"].concat()
 }
 
 #[cfg(test)]

@@ -2,11 +2,15 @@
 
 use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::HEXLOWER;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 use super::{SIGNATURE_PARAMETER, SignableRequest};
 
 /// The initial capacity for a canonical request. Most are shorter.
 const INITIAL_CAPACITY_BYTES: usize = 1024;
+/// The characters that AWS percent-encodes: all but the unreserved ones of RFC 3986.
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+const RESERVED_IN_PATHS: &AsciiSet = &RESERVED.remove(b'/');
 
 /// Splits a query string into names and values, which stay percent-encoded.
 pub(super) fn split_query(query: &str) -> Vec<(&str, &str)> {
@@ -16,35 +20,17 @@ pub(super) fn split_query(query: &str) -> Vec<(&str, &str)> {
 
 /// Decodes percent-encoding. Bytes that are not UTF-8 become replacement characters.
 pub(crate) fn percent_decode(text: &str) -> String {
-    let bytes = text.as_bytes();
-    let (mut out, mut at) = (Vec::with_capacity(bytes.len()), 0);
-    while let Some(byte) = bytes.get(at) {
-        let hex = (*byte == b'%').then(|| text.get(at + 1..at + 3)).flatten();
-        match hex.and_then(|hex| u8::from_str_radix(hex, 16).ok()) {
-            Some(byte) => {
-                out.push(byte);
-                at += 3;
-            }
-            None => {
-                out.push(*byte);
-                at += 1;
-            }
-        }
-    }
-    String::from_utf8_lossy(&out).into_owned()
+    percent_decode_str(text).decode_utf8_lossy().into_owned()
 }
 
-/// Percent-encodes every byte except letters, digits, `-._~` and the bytes in `keep`.
-pub(super) fn percent_encode(text: &str, keep: &[u8]) -> String {
-    let mut out = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) || keep.contains(&byte) {
-            out.push(char::from(byte));
-        } else {
-            out.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    out
+/// Percent-encodes every byte except letters, digits and `-._~`.
+pub(crate) fn percent_encode(text: &str) -> String {
+    utf8_percent_encode(text, RESERVED).to_string()
+}
+
+/// Like [`percent_encode`], but keeps slashes.
+pub(super) fn percent_encode_path(path: &str) -> String {
+    utf8_percent_encode(path, RESERVED_IN_PATHS).to_string()
 }
 
 /// Returns the SHA-256 of the canonical request, in hexadecimal.
@@ -76,10 +62,7 @@ pub(super) fn canonical_request_hash_with(
         .iter()
         .filter(|(name, _)| *name != SIGNATURE_PARAMETER)
         .map(|(name, value)| {
-            (
-                percent_encode(&percent_decode(name), b""),
-                percent_encode(&percent_decode(value), b""),
-            )
+            (percent_encode(&percent_decode(name)), percent_encode(&percent_decode(value)))
         })
         .collect();
     query.sort_unstable();
@@ -113,5 +96,5 @@ fn canonical_path(path: &str) -> String {
         }
     }
     let ends = if path.ends_with('/') && !parts.is_empty() { "/" } else { "" };
-    percent_encode(&format!("/{}{ends}", parts.join("/")), b"/")
+    percent_encode_path(&format!("/{}{ends}", parts.join("/")))
 }

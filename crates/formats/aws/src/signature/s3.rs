@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 use super::{
     EXPIRES_SECONDS_MAX, SCOPE_TERMINATOR, SIGV4_ALGORITHM, SignableRequest, SignatureError,
     SignatureParts, SignatureScope,
-    canonical::{canonical_request_hash_with, percent_decode, percent_encode, split_query},
+    canonical::{canonical_request_hash_with, percent_decode, percent_encode_path, split_query},
     check_scope, derive_signing_key, hmac_sha256,
     time::parse_timestamp,
 };
@@ -131,7 +131,7 @@ impl S3Signature {
                 format!("The header {name} must be signed."),
             ));
         }
-        let path = percent_encode(&percent_decode(request.path), b"/");
+        let path = percent_encode_path(&percent_decode(request.path));
         let hash = canonical_request_hash_with(request, &parameters, &names, &path, payload);
         Self::from_v4_parts(&parts, |scope| {
             format!("{SIGV4_ALGORITHM}\n{}\n{scope}/s3/{SCOPE_TERMINATOR}\n{hash}", parts.date)

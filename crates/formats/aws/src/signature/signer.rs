@@ -9,7 +9,7 @@ use data_encoding::{BASE64, HEXLOWER};
 use super::{
     SCOPE_TERMINATOR, SIGV4_ALGORITHM, SignableRequest,
     canonical::{
-        canonical_request_hash, canonical_request_hash_with, percent_decode, percent_encode,
+        canonical_request_hash, canonical_request_hash_with, percent_decode, percent_encode_path,
         split_query,
     },
     derive_signing_key, hmac_sha256,
@@ -52,7 +52,7 @@ impl RequestSigner<'_> {
         let hash = match request.header("x-amz-content-sha256").filter(|_| service == "s3") {
             Some(payload) => {
                 let (path, query) = (
-                    percent_encode(&percent_decode(request.path), b"/"),
+                    percent_encode_path(&percent_decode(request.path)),
                     request.query.replace('+', "%20"),
                 );
                 canonical_request_hash_with(request, &split_query(&query), &names, &path, payload)

@@ -4,31 +4,21 @@ use jiff::{Timestamp, civil::DateTime, tz::Offset};
 
 /// The length of a timestamp in a signature.
 pub(super) const TIMESTAMP_CHARS: usize = 16;
+const TIMESTAMP_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 
 /// Parses a signature's timestamp to Unix seconds. Returns `None` for another format, or a date
 /// that does not exist.
 pub(super) fn parse_timestamp(text: &str) -> Option<u64> {
-    let bytes = text.as_bytes();
-    if bytes.len() != TIMESTAMP_CHARS || bytes[8] != b'T' || bytes[15] != b'Z' {
-        return None;
-    }
-    let number = |from: usize, to: usize| {
-        let digits = text.get(from..to)?;
-        digits.bytes().all(|byte| byte.is_ascii_digit()).then(|| digits.parse::<i16>().ok())?
-    };
-    let two_digits = |from: usize| i8::try_from(number(from, from + 2)?).ok();
-    let (month, day) = (two_digits(4)?, two_digits(6)?);
-    let minute = DateTime::new(number(0, 4)?, month, day, two_digits(9)?, two_digits(11)?, 0, 0);
-    let minute = Offset::UTC.to_timestamp(minute.ok()?).ok()?.as_second();
-    // Add the seconds separately: 60 is a leap second, which the date library does not support.
-    let second = number(13, 15).filter(|second| *second <= 60)?;
-    Some(u64::try_from(minute).ok()? + u64::try_from(second).ok()?)
+    let time = Offset::UTC.to_timestamp(DateTime::strptime(TIMESTAMP_FORMAT, text).ok()?).ok()?;
+    let seconds = u64::try_from(time.as_second()).ok()?;
+    // The library also accepts signs, spaces and missing zeros.
+    (format_timestamp(seconds) == text).then_some(seconds)
 }
 
 /// Formats a time in Unix seconds as a signature's timestamp.
 pub(super) fn format_timestamp(seconds: u64) -> String {
     let time = i64::try_from(seconds).ok().and_then(|it| Timestamp::from_second(it).ok());
-    time.unwrap_or(Timestamp::MAX).strftime("%Y%m%dT%H%M%SZ").to_string()
+    time.unwrap_or(Timestamp::MAX).strftime(TIMESTAMP_FORMAT).to_string()
 }
 
 #[cfg(test)]
@@ -48,7 +38,6 @@ mod tests {
             assert_eq!(format_timestamp(seconds), text);
             assert_eq!(parse_timestamp(text), Some(seconds), "{text}");
         }
-        assert_eq!(parse_timestamp("19700101T000060Z"), Some(60));
         for day in 0..80_000 {
             assert_eq!(parse_timestamp(&format_timestamp(day * 86_400)), Some(day * 86_400));
         }
@@ -65,7 +54,9 @@ mod tests {
             "20261221T240000Z",
             "+0261221T000000Z",
             "20261221T052005z",
-            "20261221T052061Z",
+            "20261221T052060Z",
+            "20261221T05205Z",
+            " 20261221T052005Z",
             "19691231T235960Z",
         ] {
             assert_eq!(parse_timestamp(text), None, "{text}");

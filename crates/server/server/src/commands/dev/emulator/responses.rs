@@ -24,7 +24,7 @@ pub(super) enum AwsErrorFormat {
 impl AwsErrorFormat {
     /// Builds an HTTP response with an AWS error code and message in this format.
     pub(super) fn error_response(self, status: StatusCode, code: &str, message: &str) -> Response {
-        let text = message.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+        let text = quick_xml::escape::partial_escape(message);
         let xml = format!("<Error><Code>{code}</Code><Message>{text}</Message></Error>");
         let (kind, body) = match self {
             Self::Json => (
