@@ -1,6 +1,7 @@
 //! Formats audit events as CSV, for spreadsheets.
 
 use jiff::Timestamp;
+use strongroom_base::text::printable_json;
 use strongroom_operations::Operation;
 
 use crate::{
@@ -63,7 +64,8 @@ fn row(event: &Event, single: SingleOperation<'_>) -> String {
 fn field(text: &str) -> String {
     let is_formula = text.trim_start().starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
     let guard = if is_formula || text.starts_with(['\t', '\r', '\n']) { "'" } else { "" };
-    format!("\"{guard}{}\"", text.replace('"', "\"\""))
+    // Callers' texts are in the fields that hold JSON, where an escape loses nothing.
+    format!("\"{guard}{}\"", printable_json(text).replace('"', "\"\""))
 }
 
 #[cfg(test)]

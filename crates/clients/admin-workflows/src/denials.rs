@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use strongroom_base::text::is_unsafe_to_show;
 use strongroom_operations::{DenialKind, Operation as Op, Reason, SHORTENED_MARKER, stored_text};
 
 use crate::{Calls, events, names, shell::shell_quote, v1::*};
@@ -203,7 +204,7 @@ async fn suggest_narrow_grant<C: Calls>(calls: &C, event: &Event) -> Option<Narr
     }
     let context = &event.encryption_context;
     let can_be_written = |(name, value): (&String, &String)| {
-        let has_controls = name.contains(char::is_control) || value.contains(char::is_control);
+        let has_controls = name.contains(is_unsafe_to_show) || value.contains(is_unsafe_to_show);
         !has_controls && !name.contains('=') && value.chars().count() <= CONSTRAINT_VALUE_CHARS_MAX
     };
     if event.key_id.is_empty()

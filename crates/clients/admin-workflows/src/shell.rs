@@ -2,6 +2,8 @@
 
 use std::fmt::{self, Write as _};
 
+use strongroom_base::text::is_unsafe_to_show;
+
 /// A `strongroom` shell command that is always a single line.
 ///
 /// An intruder may have chosen its words, and quotes don't protect a line that is printed as a
@@ -85,16 +87,14 @@ impl fmt::Display for ShellCommand {
     }
 }
 
-/// Returns `true` for control characters, and for those that end a line in an editor or change the
-/// direction of text.
-fn is_control(letter: char) -> bool {
-    letter.is_control() || matches!(letter, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
-}
-
 /// Quotes a word for a POSIX shell. A word with control characters becomes a `printf` substitution,
 /// so that it stays on one line.
 fn quote_on_one_line(word: &str) -> String {
-    if word.contains(is_control) { format!("\"$({})\"", printf(word)) } else { shell_quote(word) }
+    if word.contains(is_unsafe_to_show) {
+        format!("\"$({})\"", printf(word))
+    } else {
+        shell_quote(word)
+    }
 }
 
 /// Returns a POSIX `printf` command that writes exactly this text.
@@ -104,7 +104,7 @@ fn printf(text: &str) -> String {
         match letter {
             '\\' => escaped += r"\\",
             '\n' => escaped += r"\n",
-            _ if is_control(letter) => {
+            _ if is_unsafe_to_show(letter) => {
                 for byte in letter.to_string().bytes() {
                     write!(escaped, r"\0{byte:03o}").expect("a string takes any text");
                 }

@@ -1,6 +1,7 @@
 //! Parses and formats times and durations as people write them.
 
 use jiff::{SpanRelativeTo, Timestamp};
+pub use strongroom_base::text::span_text;
 
 /// Parses a span such as `90s`, `1h 30m` or `30d` into whole seconds, at least one. A day is 24
 /// hours.
@@ -25,15 +26,6 @@ pub fn time_text(unix_ms: u64) -> String {
     }
 }
 
-/// Formats a span of milliseconds in words, rounded down, such as `3 hours`.
-pub fn span_text(ms: u64) -> String {
-    let seconds = ms / 1000;
-    let units = [("days", 86_400), ("hours", 3600), ("minutes", 60)];
-    let unit = units.into_iter().find(|(_, length)| seconds >= 2 * length);
-    let (name, length) = unit.unwrap_or(("seconds", 1));
-    format!("{} {name}", seconds / length)
-}
-
 /// Parses a duration such as `6h` or `1d` into a positive number of whole hours.
 pub fn parse_hours(text: &str) -> Result<u32, String> {
     let wrong = || "give whole hours or days, like 6h or 1d".to_owned();
@@ -54,20 +46,6 @@ pub fn parse_keep_log_hours(text: &str) -> Result<u32, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_span_is_told_in_the_largest_unit_of_which_it_has_two() {
-        for (seconds, text) in [
-            (0, "0 seconds"),
-            (119, "119 seconds"),
-            (120, "2 minutes"),
-            (7_199, "119 minutes"),
-            (86_400, "24 hours"),
-            (90 * 86_400 + 5, "90 days"),
-        ] {
-            assert_eq!(span_text(seconds * 1000), text);
-        }
-    }
 
     #[test]
     fn only_whole_hours_are_a_schedule() {

@@ -8,6 +8,7 @@ use std::{
 use anyhow::{Context as _, bail};
 use clap::Args;
 use data_encoding::{BASE64, HEXLOWER};
+use strongroom_base::text::is_unsafe_to_show;
 use strongroom_files::{digits, is_standard_output, text};
 use zeroize::Zeroizing;
 
@@ -265,8 +266,8 @@ impl BinaryOutput {
         let raw_to_terminal = raw && self.target.is_terminal();
         if raw_to_terminal && !self.force && !is_plain_text(bytes) {
             bail!(
-                "the plaintext is binary, which a terminal can't show: use --out FILE, \
-                 --encoding base64, or --force"
+                "the plaintext is binary or has control characters, which a terminal can't show: use \
+                 --out FILE, --encoding base64, or --force"
             );
         }
         let mut shown = encode_output(bytes, self.encoding);
@@ -305,11 +306,11 @@ fn is_standard_stream(path: &Path) -> bool {
     path == Path::new("-")
 }
 
-/// Returns whether the bytes are UTF-8 without control characters other than newline and tab, and
-/// thus safe to show on a terminal.
+/// Returns whether the bytes are UTF-8 that is safe to show on a terminal. It may have newlines
+/// and tabs.
 pub(crate) fn is_plain_text(bytes: &[u8]) -> bool {
     std::str::from_utf8(bytes)
-        .is_ok_and(|text| !text.chars().any(|c| c.is_control() && !"\n\t".contains(c)))
+        .is_ok_and(|text| !text.chars().any(|c| is_unsafe_to_show(c) && !"\n\t".contains(c)))
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use std::{
 };
 
 use serde::Serialize;
+use strongroom_base::text::printable_json;
 use strongroom_client::{Code, Error};
 use strongroom_operations::Reason;
 
@@ -205,7 +206,7 @@ impl CommandFailure {
             return ExitCode::from(EXIT_FAILURE);
         }
         match format {
-            Format::Json => eprintln!("{}", self.to_json()),
+            Format::Json => eprintln!("{}", printable_json(&self.to_json())),
             Format::Table => {
                 // If writing to standard error fails, there is nowhere else to report it.
                 let _ = anstream::stderr().write_all(self.to_terminal_text().as_bytes());

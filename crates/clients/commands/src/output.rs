@@ -11,6 +11,9 @@ use comfy_table::{
     Attribute, Cell, CellAlignment, Color, ColumnConstraint, ContentArrangement, Table, presets,
 };
 use serde::Serialize;
+use strongroom_admin_workflows::shell::shell_quote;
+pub use strongroom_base::text::printable;
+use strongroom_base::text::printable_json;
 use unicode_width::UnicodeWidthStr as _;
 use zeroize::Zeroizing;
 
@@ -190,15 +193,13 @@ impl Output {
             let comma: &[u8] = if fields == b"{" { b"" } else { b"," };
             text = Zeroizing::new([fields, comma, b"\n  \"unchanged\": true\n}"].concat());
         }
-        text.push(b'\n');
-        write_all(&text)
+        write_json(&mut text)
     }
 
     /// Writes one JSON document on a single line, for streams of results.
     pub(crate) fn json_line(self, value: &impl Serialize) -> anyhow::Result<()> {
         let mut text = serde_json::to_vec(value).context("can't write JSON")?;
-        text.push(b'\n');
-        write_all(&text)
+        write_json(&mut text)
     }
 
     /// Prints a line of text, or nothing if the output is JSON.
@@ -256,6 +257,12 @@ pub(crate) fn align_right(table: &mut Table, columns: &[usize]) {
     }
 }
 
+/// Writes serialised JSON and a line end to standard output, in a form that is safe on a terminal.
+fn write_json(json: &mut Vec<u8>) -> anyhow::Result<()> {
+    json.push(b'\n');
+    write_all(Zeroizing::new(printable_json(str::from_utf8(json)?)).as_bytes())
+}
+
 /// Writes bytes to standard output unchanged, and flushes it.
 pub(crate) fn write_all(bytes: &[u8]) -> anyhow::Result<()> {
     if stdio::is_in_step() {
@@ -265,24 +272,11 @@ pub(crate) fn write_all(bytes: &[u8]) -> anyhow::Result<()> {
     stdout.write_all(bytes).and_then(|()| stdout.flush()).context("can't write to standard output")
 }
 
-/// Returns the text on one line and without control characters, so that text from another user (a
-/// description, a context) can't control the terminal or forge a line.
-pub fn printable(text: &str) -> String {
-    let harmless = |c: char| match c {
-        '\n' | '\t' => ' ',
-        c if c.is_control() => char::REPLACEMENT_CHARACTER,
-        c => c,
-    };
-    text.chars().map(harmless).collect()
-}
-
 /// Formats a path as one word of a shell command that the user can paste, quoting it if necessary.
 #[must_use]
 pub fn shell_word(path: &std::path::Path) -> String {
     let text = path.display().to_string();
-    let text = if text.starts_with('-') { format!("./{text}") } else { text };
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-:+=@,".contains(c);
-    if text.chars().all(is_plain) { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
+    shell_quote(&if text.starts_with('-') { format!("./{text}") } else { text })
 }
 
 #[cfg(test)]
@@ -291,12 +285,6 @@ mod tests {
 
     fn piped() -> Output {
         Output { format: Format::Table, is_terminal: false, uses_colours: false }
-    }
-
-    #[test]
-    fn escape_sequences_of_others_never_reach_the_terminal() {
-        assert_eq!(printable("a\u{1b}[31mb\u{7}"), "a\u{fffd}[31mb\u{fffd}");
-        assert_eq!(printable("one\ntwo"), "one two");
     }
 
     #[test]

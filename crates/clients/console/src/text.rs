@@ -1,6 +1,7 @@
 //! Formats values for display. Names are those of AWS KMS.
 
 use jiff::Timestamp;
+pub(crate) use strongroom_base::text::span_text as span;
 use strongroom_wire::v1::{KeySpec, KeyState, KeyUsage, NodeState, Role};
 
 /// Formats a time in UTC to the minute, or as `–` if it is 0.
@@ -30,17 +31,6 @@ pub(crate) fn now_ms() -> u64 {
     u64::try_from(Timestamp::now().as_millisecond()).unwrap_or_default()
 }
 
-/// Formats a duration in a single suitable unit, such as `3 days`.
-pub(crate) fn span(ms: u64) -> String {
-    let (count, unit) = match ms {
-        0..60_000 => (ms / 1000, "second"),
-        60_000..3_600_000 => (ms / 60_000, "minute"),
-        3_600_000..172_800_000 => (ms / 3_600_000, "hour"),
-        _ => (ms / 86_400_000, "day"),
-    };
-    plural(count, unit)
-}
-
 /// Formats a count with its noun, such as `1 key` or `2 keys`.
 pub(crate) fn plural(count: u64, what: &str) -> String {
     match (count, what.strip_suffix('y').filter(|it| !it.ends_with(['a', 'e', 'o']))) {
@@ -65,9 +55,7 @@ pub(crate) fn number(number: u64) -> String {
 
 /// Formats a size in its largest binary unit.
 pub(crate) fn bytes(bytes: u64) -> String {
-    let units = ["B", "KiB", "MiB", "GiB", "TiB"];
-    let power = (bytes.max(1).ilog2() / 10).min(4);
-    format!("{:.0} {}", bytes as f64 / 1024_f64.powi(power.cast_signed()), units[power as usize])
+    format!("{:.0}", bytesize::ByteSize(bytes).display().iec())
 }
 
 /// Formats a duration in microseconds as milliseconds.
@@ -208,7 +196,6 @@ mod tests {
             (plural(1, "policy"), plural(0, "policy")),
             ("1 policy".into(), "0 policies".into())
         );
-        assert_eq!((span(90_000), span(3 * 86_400_000)), ("1 minute".into(), "3 days".into()));
         assert_eq!((bytes(0), bytes(3 << 30)), ("0 B".to_owned(), "3 GiB".to_owned()));
         assert_eq!((millis(1_549), millis(12_345)), ("1.5 ms".to_owned(), "12 ms".to_owned()));
     }

@@ -7,6 +7,13 @@ use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visi
 
 use crate::{error::PolicyProblem, limits::DEPTH_MAX};
 
+/// Returns a stored policy as ordinary JSON, or `null` if it is not JSON. A policy is stored as it
+/// was given, so it may begin with a byte-order mark.
+#[must_use]
+pub fn policy_json(text: &str) -> serde_json::Value {
+    serde_json::from_str(text.trim_start_matches('\u{feff}')).unwrap_or_default()
+}
+
 /// A JSON value in a policy document. Numbers are kept as text.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum StrictJson {

@@ -124,6 +124,7 @@ pub use document::{Effect, PolicyDocument, PolicyKind};
 pub use error::{PolicyParseError, PolicyProblem, nearest_name};
 pub use explain::{AllowedBy, PolicyDecision, PolicyDenial, PolicyLayer, StatementRef};
 pub use grant::{ConstraintPairs, Grant, GrantContextConstraint, GrantError};
+pub use json::policy_json;
 pub use keys::{ConditionValueType, Key};
 pub use lint::{
     ArnScope, AvoidableDenial, InventoryItem, InventoryKind, InventoryProbe, LintConcern,

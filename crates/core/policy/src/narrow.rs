@@ -41,8 +41,7 @@ impl SourceStatement {
     /// Splits an identity-based policy into its statements.
     pub fn all_of(text: &str) -> Result<Vec<Self>, PolicyParseError> {
         let document = PolicyDocument::parse(PolicyKind::Inline, text.as_bytes())?;
-        let mut json: Value =
-            serde_json::from_str(text.trim_start_matches('\u{feff}')).unwrap_or_default();
+        let mut json = crate::policy_json(text);
         let statements = one_or_many(json.get_mut("Statement"));
         if !document.has_variables {
             statements.iter_mut().for_each(escape_variables);

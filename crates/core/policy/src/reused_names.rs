@@ -57,8 +57,7 @@ impl PolicyDocument {
 /// shown by their id.
 #[must_use]
 pub fn with_principal_ids(text: &str, ids: &BTreeMap<&str, String>) -> String {
-    let mut document: Value =
-        serde_json::from_str(text.trim_start_matches('\u{feff}')).unwrap_or_default();
+    let mut document = crate::policy_json(text);
     let mut is_changed = false;
     for statement in one_or_many(document.get_mut("Statement")) {
         let json_pointer =

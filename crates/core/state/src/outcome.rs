@@ -21,6 +21,7 @@
 
 use std::fmt;
 
+use data_encoding::HEXLOWER;
 use strongroom_base::{AuditSequence, BootId, LogIndex, NodeId, UnixMillis, limits};
 
 /// The format byte of an encoded outcome.
@@ -207,7 +208,7 @@ pub struct RowKey {
 impl fmt::Debug for RowKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "row {}/", self.table)?;
-        self.row_id.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        HEXLOWER.encode_write(&self.row_id, f)
     }
 }
 
@@ -217,7 +218,7 @@ pub struct StateHash(pub [u8; 32]);
 
 impl fmt::Display for StateHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        HEXLOWER.encode_write(&self.0, f)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::{fmt, str::FromStr};
 
+use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -218,11 +219,7 @@ pub struct MaterialId(pub [u8; 32]);
 
 impl fmt::Display for MaterialId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Every response to a key operation contains this text, and one `write!` for each byte is
-        // slow.
-        let digit = |half: u8| b"0123456789abcdef"[usize::from(half)];
-        let digits = self.0.map(|byte| [digit(byte >> 4), digit(byte & 0xf)]);
-        f.write_str(str::from_utf8(digits.as_flattened()).expect("digits are ASCII"))
+        f.write_str(HEXLOWER.encode_mut_str(&self.0, &mut [0; 64]))
     }
 }
 
@@ -230,12 +227,7 @@ impl FromStr for MaterialId {
     type Err = IdError;
 
     fn from_str(text: &str) -> Result<Self, IdError> {
-        let (pairs, []) = text.as_bytes().as_chunks::<2>() else {
-            return Err(IdError::NotMaterialId);
-        };
-        let digit = |digit: u8| char::from(digit).to_digit(16);
-        let byte = |[high, low]: &[u8; 2]| Some((digit(*high)? * 16 + digit(*low)?) as u8);
-        let bytes = pairs.iter().map(byte).collect::<Option<Vec<u8>>>();
+        let bytes = HEXLOWER_PERMISSIVE.decode(text.as_bytes()).ok();
         let bytes = bytes.and_then(|bytes| bytes.try_into().ok());
         bytes.map(Self).ok_or(IdError::NotMaterialId)
     }

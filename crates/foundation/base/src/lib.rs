@@ -11,6 +11,7 @@ pub mod limits;
 mod planted;
 mod raft;
 mod region;
+pub mod text;
 mod time;
 
 pub use certificate::CertificateId;

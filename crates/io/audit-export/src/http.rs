@@ -11,6 +11,7 @@ use reqwest::{
     Client, Response, StatusCode, Url,
     header::{CONTENT_TYPE, DATE, HeaderMap, RETRY_AFTER},
 };
+use strongroom_base::text::is_unsafe_to_show;
 
 /// The longest `Retry-After` delay that is honoured.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
@@ -103,7 +104,7 @@ impl HttpReceiver {
         let shown = text
             .chars()
             .take(RECEIVER_MESSAGE_CHARS_MAX)
-            .map(|letter| if letter.is_control() { ' ' } else { letter });
+            .map(|letter| if is_unsafe_to_show(letter) { ' ' } else { letter });
         shown.collect::<String>().trim().to_owned()
     }
 }

@@ -5,6 +5,7 @@ use std::{error::Error, io, iter, path::PathBuf};
 use http::StatusCode;
 use object_store::RetryError;
 use strongroom_backup_format::BackupDamage;
+use strongroom_base::text::is_unsafe_to_show;
 
 use crate::transport::UnusableResponse;
 
@@ -182,7 +183,8 @@ pub(crate) fn to_user_message(text: &str) -> String {
         return format!("the object store answers {code}{advice}");
     }
     let text = text.split('<').next().unwrap_or_default();
-    let text: String = text.chars().filter(|c| !c.is_control()).take(CAUSE_CHARS_MAX).collect();
+    let text: String =
+        text.chars().filter(|c| !is_unsafe_to_show(*c)).take(CAUSE_CHARS_MAX).collect();
     format!("the object store can't be used: {}", text.trim_end_matches([' ', ':', ',']))
 }
 

@@ -79,10 +79,7 @@ pub fn collect(core: &NodeCore) -> Vec<OperatorWarning> {
         warn(Kind::CertificateExpiry, notice);
     }
     if let Some(ms) = sample.audit.full_in_ms.filter(|ms| *ms < limits::EXPIRY_NOTICE_MS) {
-        let when = match ms / 86_400_000 {
-            0 | 1 => format!("{} hours", ms / 3_600_000),
-            days => format!("{days} days"),
-        };
+        let when = strongroom_base::text::span_text(ms);
         let advice = "see `strongroom audit retention show`";
         warn(
             Kind::DiskFilling,

@@ -1,7 +1,6 @@
 //! Binds and serves a node's listeners: client, peer, monitoring and KMIP.
 
 use std::{
-    io::Write as _,
     net::SocketAddr,
     path::Path,
     sync::{Arc, Weak},
@@ -20,6 +19,7 @@ use strongroom_api::{calls::Calls, routes::PublicRoutes};
 use strongroom_base::limits;
 use strongroom_console::Console;
 use strongroom_diagnosis::{lag::ApplyLagTracker, readiness};
+use strongroom_files::{FilePrivacy, OutputTarget, OverwritePolicy};
 use strongroom_jobs::kmip_certificate;
 use strongroom_net::{AcceptorLimits, IncomingConnections, ListenerKind, WebCertificate, listen};
 use strongroom_node::config::{Config, kmip::KmipConfig};
@@ -66,14 +66,9 @@ pub(crate) struct Endpoints {
 impl Endpoints {
     /// Writes `endpoints.json` into the data directory atomically.
     pub(super) fn write(&self, data_dir: &Path) -> anyhow::Result<()> {
-        let mut file = data_dir.join("endpoints.json").into_os_string();
-        let path = std::path::PathBuf::from(file.clone());
-        file.push(".new");
-        let new = std::path::PathBuf::from(file);
-        let mut out = std::fs::File::create(&new)?;
-        out.write_all(&serde_json::to_vec(self)?)?;
-        out.sync_all()?;
-        Ok(std::fs::rename(new, path)?)
+        let path = data_dir.join("endpoints.json");
+        let target = OutputTarget::open(&path, FilePrivacy::Usual, OverwritePolicy::Replace)?;
+        Ok(target.write(&serde_json::to_vec(self)?)?)
     }
 }
 

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use strongroom_base::text::printable;
 use strongroom_operations::{JournalProperty, ObjectKind, Operation};
 
 use super::{
@@ -375,7 +376,7 @@ impl PlannedStep {
 
     /// Renders the step as lines of a shell script. A command that needs consent is a comment.
     pub(super) fn script_lines(&self) -> impl Iterator<Item = String> {
-        let note = |text| format!("## {}: {text}", self.subject).replace(char::is_control, " ");
+        let note = |text| printable(&format!("## {}: {text}", self.subject));
         let prefix = if self.caution.is_some() { "# " } else { "" };
         let command = self.command.iter().map(move |command| format!("{prefix}{command}"));
         self.caution.iter().map(note).chain(command)

@@ -290,7 +290,7 @@ fn find_other_bucket(policy: &str, own_bucket: &str) -> Option<String> {
     fn json_as_list(value: &Value) -> &[Value] {
         value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
     }
-    let policy: Value = serde_json::from_str(policy.trim_start_matches('\u{feff}')).ok()?;
+    let policy = strongroom_policy::policy_json(policy);
     let resources = json_as_list(&policy["Statement"])
         .iter()
         .flat_map(|statement| json_as_list(&statement["Resource"]));

@@ -6,6 +6,7 @@
 
 use std::fmt;
 
+use data_encoding::HEXLOWER;
 use strongroom_base::{ChangeId, KeyId, KeyVersion, NodeId, PrincipalId, TokenId, UnixMillis};
 
 use crate::Role;
@@ -402,7 +403,7 @@ impl RowId {
 
 impl fmt::Debug for RowId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.as_bytes().iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        HEXLOWER.encode_write(self.as_bytes(), f)
     }
 }
 

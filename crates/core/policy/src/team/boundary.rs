@@ -72,14 +72,11 @@ impl TeamBoundary {
     #[must_use]
     pub fn new(team: &Team, arn: &str, document: &str) -> Self {
         let part = |index| arn.split(':').nth(index).unwrap_or_default();
-        let parse = |text: &str| {
-            serde_json::from_str(text.trim_start_matches('\u{feff}')).unwrap_or_default()
-        };
         Self {
             team: team.clone(),
             arn_prefix: format!("arn:{}:kms:*:{}:", part(1), part(4)),
-            template: parse(&team.initial_policy(part(1), part(4))),
-            document: parse(document),
+            template: crate::policy_json(&team.initial_policy(part(1), part(4))),
+            document: crate::policy_json(document),
         }
     }
 

@@ -62,9 +62,7 @@ fn format_exposure_message(key_versions: usize, age_ms: u64) -> String {
     let age = match age_ms / 60_000 {
         0 => "less than a minute".to_owned(),
         1 => "a minute".to_owned(),
-        minutes @ ..120 => format!("{minutes} minutes"),
-        minutes @ ..2_880 => format!("{} hours", minutes / 60),
-        minutes => format!("{} days", minutes / 1_440),
+        _ => strongroom_base::text::span_text(age_ms),
     };
     match key_versions {
         0 => String::new(),

@@ -378,7 +378,7 @@ fn files_that_nothing_names_yet_keep_no_node_from_starting() {
         "ceremony.tmp",
         "erased.tmp",
         "endpoints.json",
-        "endpoints.json.new",
+        "endpoints.json.a1B2c3.tmp",
         "state/CURRENT.tmp",
         "state/2/MANIFEST-000004",
         "state/2/CURRENT",

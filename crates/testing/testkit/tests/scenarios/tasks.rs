@@ -44,6 +44,29 @@ async fn a_file_with_another_context_than_the_expected_one_is_not_decrypted() {
     cluster.finish().await.unwrap();
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn an_encryption_context_cannot_reverse_a_line_of_the_audit_list() {
+    const CONTEXT: &str = "a\u{202e}b\u{2067}c\u{9b}d";
+    let cluster = Cluster::builder("tasks-direction").nodes(1).serving().await.unwrap();
+    let shell = CliRunner::new(&cluster, &cluster.init_secrets().administrator_token);
+    create_key(&shell, "--alias orders");
+    shell.expect_output("key allow orders --user shop --token-out shop", 0, "");
+    fs::write(cluster.folder().join("order"), "two pears").unwrap();
+    let encrypt = "--token-file shop encrypt --key-id orders --in order --out blob";
+    shell.expect_output(&format!("{encrypt} --context note={CONTEXT}"), 0, "");
+
+    let list = "audit list --operation Encrypt";
+    let escaped = r"a\u202eb\u2067c\u009bd";
+    for (flags, shown) in
+        [("", "a\u{fffd}b\u{fffd}c\u{fffd}d"), (" --csv", escaped), (" --output json", escaped)]
+    {
+        let printed = shell.expect_output(&format!("{list}{flags}"), 0, shown);
+        assert!(!printed.contains(['\u{202e}', '\u{2067}', '\u{9b}']), "{printed:?}");
+    }
+    assert_eq!(json(&shell, list)["events"][0]["encryption_context"]["note"], CONTEXT);
+    cluster.finish().await.unwrap();
+}
+
 /// Each needs a second person when its turn comes.
 const CHANGES: &str = "policy put p wide; policy put p narrow; policy attach p --user ann; policy detach p --user ann; \
     policy attach p --group clerks; policy detach p --group clerks; policy boundary ann p; policy boundary ann; \

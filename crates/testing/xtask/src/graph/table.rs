@@ -63,7 +63,7 @@ const STATE_NEVER: &[&str] = &[
 /// The import rule of each crate, in the order of [`LAYERS`].
 pub(super) const TABLE: &[ImportRule] = &[
     // foundation/
-    row("base", &[], Only(&["serde", "thiserror", "uuid"])),
+    row("base", &[], Only(&["data-encoding", "serde", "thiserror", "uuid"])),
     row("secmem", &[], Only(&["libc"])),
     row(
         "files",
@@ -110,12 +110,12 @@ pub(super) const TABLE: &[ImportRule] = &[
     row("unsealer", &["crypto", "files", "outbound-tls"], Never(&["tonic"])),
     row(
         "storage-targets",
-        &["audit", "backup-format", "files", "store-proto", "outbound-tls"],
+        &["audit", "backup-format", "base", "files", "store-proto", "outbound-tls"],
         Never(&["tonic"]),
     ),
     row(
         "audit-export",
-        &["storage-targets", "aws", "files", "operations", "outbound-tls", "wire"],
+        &["storage-targets", "aws", "base", "files", "operations", "outbound-tls", "wire"],
         Never(&[]),
     ),
     row("traces", &["files"], Never(&[])),

@@ -66,24 +66,11 @@ enum ArchiveFailureAction {
 /// Parses the size limit of the audit log, such as `500MiB` or `20GB`, into bytes. It must be at
 /// least 1 MiB.
 pub(crate) fn parse_size(text: &str) -> Result<u64, &'static str> {
-    let text = text.trim().to_ascii_lowercase();
-    let (digits, unit) =
-        text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
-    let unit = match unit.trim_start().as_bytes() {
-        [] | [b'b'] => Some(1),
-        [prefix, rest @ ..] => {
-            let power = (1..).zip(b"kmgt").find(|(_, it)| *it == prefix).map(|(power, _)| power);
-            let base = [(&b"ib"[..], 1024_u64), (b"i", 1024), (b"b", 1000)]
-                .into_iter()
-                .find(|it| it.0 == rest);
-            base.zip(power).map(|((_, base), power)| base.pow(power))
-        }
-    };
-    let bytes =
-        digits.parse::<u64>().ok().zip(unit).and_then(|(number, unit)| number.checked_mul(unit));
-    bytes
-        .filter(|bytes| *bytes >= 1 << 20)
-        .ok_or("give a whole number with a unit, at least 1MiB: 500MiB, 20GB")
+    // `20G` could mean either base. The library returns `u64::MAX` for a size that is too large.
+    let size = bytesize::ParseOptions::default().reject_short_units().parse(text.trim()).ok();
+    size.map(|size| size.as_u64())
+        .filter(|bytes| (1 << 20..u64::MAX).contains(bytes))
+        .ok_or("give a number with a unit, at least 1MiB: 500MiB, 20GB")
 }
 
 #[derive(Subcommand)]
@@ -288,12 +275,16 @@ mod tests {
 
     #[test]
     fn sizes_need_a_unit_that_says_its_base() {
-        for (text, bytes) in
-            [("256MiB", 256 << 20), ("2 gb", 2_000_000_000), ("1Ti", 1 << 40), ("1048576", 1 << 20)]
-        {
+        for (text, bytes) in [
+            ("256MiB", 256 << 20),
+            ("2 gb", 2_000_000_000),
+            ("1Ti", 1 << 40),
+            ("1.5GiB", 3 << 29),
+            ("1048576", 1 << 20),
+        ] {
             assert_eq!(parse_size(text), Ok(bytes), "{text}");
         }
-        for text in ["", "20", "20G", "1.5GiB", "-1GiB", "99999999999TiB"] {
+        for text in ["", "20", "20G", "1,5GiB", "-1GiB", "99999999999TiB"] {
             assert!(parse_size(text).is_err(), "{text}");
         }
     }

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use data_encoding::HEXLOWER;
 use sha2::{Digest as _, Sha256};
 use strongroom_audit::Operation;
 use strongroom_base::limits;
@@ -39,7 +40,7 @@ pub fn key_store_context(associated: &[u8]) -> Result<Arc<Context>, Refusal> {
         let problem = FieldProblem::TooLong { max, unit: "bytes" };
         return Err(Refusal::invalid("additionalAuthenticatedData", problem));
     }
-    let hash = Sha256::digest(associated).iter().map(|byte| format!("{byte:02x}")).collect();
+    let hash = HEXLOWER.encode(&Sha256::digest(associated));
     let context = Context::new([(CONTEXT_KEY.to_owned(), hash)]);
     Ok(Arc::new(context.expect("one short pair is a context")))
 }
