@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`RaftNode`] | proposals, reads and status: everything that the server needs |
 //! | `extensions` | what we add to openraft, or do differently |
+//! | `plan` | the next step from the present members to the desired ones |
 //! | `guards` | checks of what peers send, before openraft sees it |
 //! | `transport` | calls to and from the other members |
 //! | `store` | the log and the state, with the interfaces that openraft needs |
@@ -31,6 +32,7 @@ mod guards;
 mod monitor;
 mod node;
 mod overlap;
+mod plan;
 pub mod replay;
 mod salvage;
 mod status;
@@ -42,12 +44,13 @@ pub use config::{ConfigError, RaftConfig};
 pub use errors::{FatalReason, ProposeError, RaftError, RaftStopped, ReadError};
 pub use guards::authority::{Authority, SnapshotProofs};
 pub use guards::identity::{
-    LocalIdentity, PeerGuard, PeerMetadata, PeerOrigin, PeerRefusal, REMOVED_METADATA_KEY,
+    LocalIdentity, PeerGuard, PeerMetadata, PeerOrigin, PeerRefusal, confirms_removal,
 };
 pub use guards::member_list::{MemberListTracker, MemberListVerifier};
 pub use guards::memory::RaftPosition;
 pub use node::{AppliedProposal, MembershipStep, PeerService, RaftNode};
 pub use overlap::OverlapPacer;
+pub use plan::{MembershipAction, MembershipView, ObservedMember, next_membership_action};
 pub use salvage::{StoppedNodeSummary, inspect_stopped_node, salvage};
 pub use status::{Member, MemberStatus, RaftRole, RaftStatus};
 pub use store::apply::ApplyObserver;

@@ -137,7 +137,8 @@ pub struct RaftStatus {
     /// Time since a leader was last heard from. That leader may itself have lost its quorum. `None`
     /// on a leader, and before any leader was heard from.
     pub since_leader_heard: Option<Duration>,
-    /// The members, by ascending node id.
+    /// The members, by ascending node id. A node stays among them, without a vote, until its removal
+    /// is known to be committed.
     pub members: Vec<MemberStatus>,
     /// True while the newest membership is not known to be committed.
     pub membership_changing: bool,
@@ -242,7 +243,9 @@ fn member_statuses(metrics: &OpenRaftMetrics, voters: &BTreeSet<u64>) -> Vec<Mem
             heard_ago: if is_this_node { None } else { heard.map(|at| at.elapsed()) },
         })
     };
-    metrics.membership_config.nodes().filter_map(status).collect()
+    let members =
+        possible_members(&metrics.committed_membership_config, &metrics.membership_config);
+    members.into_iter().filter_map(status).collect()
 }
 
 /// Returns the index of one of openraft's log ids, as a `LogIndex`.
@@ -255,14 +258,13 @@ pub(crate) fn is_cluster_formed(membership: &Membership) -> bool {
     membership.nodes().next().is_some()
 }
 
-/// Returns the address and data directory incarnation of each member in a membership.
-pub(crate) fn addresses_and_incarnations(
-    membership: &Membership,
-) -> BTreeMap<NodeId, (String, Option<Incarnation>)> {
-    let named = |(id, peer): (&u64, &PeerNode)| {
-        Some((node_id(*id)?, (peer.address.clone(), peer.incarnation())))
-    };
-    membership.nodes().filter_map(named).collect()
+/// Returns the nodes of both the committed and the newest membership, each as the newer one
+/// describes it. Either may prevail: the next leader can discard an entry that is not committed.
+pub(crate) fn possible_members<'a>(
+    committed: &'a Membership,
+    newest: &'a Membership,
+) -> BTreeMap<&'a u64, &'a PeerNode> {
+    committed.nodes().chain(newest.nodes()).collect()
 }
 
 #[cfg(test)]
@@ -346,6 +348,25 @@ mod tests {
             assert!(status.members[1].voter);
             assert_eq!(status.members[1].settled_voter, settled_voters, "{committed}, {effective}");
         }
+    }
+
+    #[test]
+    fn a_node_is_a_member_until_its_removal_is_committed() {
+        let membership = |index, voters: &[u64]| {
+            let nodes: BTreeMap<_, _> =
+                voters.iter().map(|id| (*id, PeerNode::default())).collect();
+            let members = openraft::Membership::new(vec![nodes.keys().copied().collect()], nodes);
+            let log_id = LogId::new(crate::types::Vote::new_committed(1, 1).leader_id, index);
+            Arc::new(Membership::new(Some(log_id), members.unwrap()))
+        };
+        let mut metrics = OpenRaftMetrics::new_initial(1);
+        metrics.committed_membership_config = membership(1, &[1, 2, 3]);
+        metrics.membership_config = membership(2, &[1, 2]);
+        let leaving = RaftStatus::from_metrics(&metrics, None).members.remove(2);
+        assert!(!leaving.voter && leaving.settled_voter);
+
+        metrics.committed_membership_config = membership(2, &[1, 2]);
+        assert_eq!(RaftStatus::from_metrics(&metrics, None).members.len(), 2);
     }
 
     #[test]

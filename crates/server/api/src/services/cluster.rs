@@ -68,7 +68,9 @@ impl ClusterService {
         change: MemberChange,
     ) -> Result<(), Status> {
         let core = &self.core;
-        let voters = member_list::voters(&core.cluster);
+        // The voters decide whether a cancelled replacement keeps the old member.
+        let voters = member_list::committed_voters(&core.cluster, caller.deadline().0).await;
+        let voters = voters.ok_or_else(errors::no_quorum)?;
         commit(core, caller, RequestEffect::Change, |ctx, by, _| {
             let table = model::RowTable::Keys;
             let unreadable =

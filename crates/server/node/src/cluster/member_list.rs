@@ -1,11 +1,16 @@
 //! The desired membership, which administrators set, and the actual one in Raft.
 
+use std::time::{Duration, Instant};
+
 use strongroom_base::{NodeId, Revision};
 use strongroom_model::{ClusterInfo, DesiredMemberList};
 use strongroom_store_proto::store::PlainName;
 use strongroom_wire::v1;
 
 use crate::{cluster::ClusterParts, core::NodeCore, secrets::records::RecordsError};
+
+/// How often to check whether a change of the membership is committed.
+const COMMIT_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The members that the cluster should have, and the revision of the record that lists them.
 pub struct DesiredMembers {
@@ -51,6 +56,18 @@ pub fn desired_members(core: &NodeCore) -> Result<DesiredMembers, RecordsError> 
 pub fn voters(cluster: &ClusterParts) -> Vec<NodeId> {
     let members = cluster.raft.status().members;
     members.iter().filter(|member| member.voter).map(|member| member.member.node).collect()
+}
+
+/// Waits until the newest membership is committed, and returns its voters. Returns `None` if
+/// `deadline` passes first.
+pub async fn committed_voters(cluster: &ClusterParts, deadline: Instant) -> Option<Vec<NodeId>> {
+    while cluster.raft.status().membership_changing {
+        if Instant::now() + COMMIT_POLL_INTERVAL >= deadline {
+            return None;
+        }
+        tokio::time::sleep(COMMIT_POLL_INTERVAL).await;
+    }
+    Some(voters(cluster))
 }
 
 /// Returns whether `node` is joining, leaving or staying, by comparing its vote with the desired

@@ -137,7 +137,7 @@ pub struct MemberReports {
     failures: RwLock<BTreeMap<NodeId, PeerFailures>>,
     /// The members that refuse this node as removed, and when each last did.
     refused_as_removed: RwLock<BTreeMap<NodeId, Instant>>,
-    /// Whether a member has confirmed, by the signed list of members, that this node was removed.
+    /// Whether a member has confirmed that the removal of this node is committed.
     /// That is final, because a node id is never reused.
     was_removed: AtomicBool,
     /// The nodes that poll this one: since when each has done so without a pause, and when it last
@@ -297,8 +297,7 @@ impl MemberReports {
             && status.code() == tonic::Code::PermissionDenied
         {
             self.refused_as_removed.write().insert(node, Instant::now());
-            let is_final = status.metadata().contains_key(strongroom_raft::REMOVED_METADATA_KEY);
-            self.was_removed.fetch_or(is_final, Relaxed);
+            self.was_removed.fetch_or(strongroom_raft::confirms_removal(status), Relaxed);
         }
         let response = response?;
         for reported in &response.members {

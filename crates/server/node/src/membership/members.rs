@@ -2,10 +2,10 @@
 //!
 //! Administrators change the list of desired members. The leader changes Raft's membership step by
 //! step until it equals that list. A new node first receives the log as a learner, and gets a vote
-//! once it has been healthy for a while. Only then does the member that it replaces leave.
+//! once it has been healthy for a while. Only then does the member that it replaces leave: first it
+//! loses its vote, and then it is removed.
 
 mod dead;
-mod plan;
 
 use std::{
     collections::BTreeMap,
@@ -15,9 +15,11 @@ use std::{
 
 use strongroom_base::NodeId;
 use strongroom_model::DesiredMemberList;
-use strongroom_raft::{Member, MembershipStep, RaftRole, RaftStatus};
+use strongroom_raft::{
+    Member, MembershipAction, MembershipStep, MembershipView, ObservedMember, RaftRole, RaftStatus,
+    next_membership_action,
+};
 
-use self::plan::{MembershipAction, MembershipView, ObservedMember};
 use crate::{
     cluster::{
         ClusterParts,
@@ -147,10 +149,10 @@ impl MembershipReconciler {
             leader: core.node,
             changing: status.membership_changing,
             joint: status.in_joint_consensus,
-            desired,
+            accepts_outage: desired.without_majority,
             candidates: &candidates,
         };
-        match plan::next_membership_action(&view) {
+        match next_membership_action(&view) {
             MembershipAction::Nothing => {
                 self.dead_member_remover.remove_if_due(core, status, desired).await
             }
@@ -223,10 +225,13 @@ impl MembershipReconciler {
             let is_steady = has_log
                 && self.healthy_since.entry(node).or_insert_with(Instant::now).elapsed()
                     >= HEALTHY_FOR;
+            let replacement = desired.members().iter().find(|new| new.replaces.contains(&node));
             candidates.insert(
                 node,
                 ObservedMember {
                     node,
+                    is_wanted: desired.contains(node),
+                    replacement: replacement.map(|new| new.node),
                     is_member: true,
                     is_voter: member.voter,
                     is_reachable: has_log,

@@ -172,7 +172,16 @@ pub enum PeerRefusal {
 }
 
 /// The metadata entry by which a member tells its caller that the caller was removed.
-pub const REMOVED_METADATA_KEY: &str = "strongroom-removed";
+const REMOVED_HEADER: &str = "strongroom-removed";
+/// The value of [`REMOVED_HEADER`]. Release 0.12.0 sends `1`, also before the removal is committed.
+const REMOVAL_COMMITTED: &str = "committed";
+
+/// Returns whether a member has refused a call because this node's removal is committed, and can
+/// therefore never be undone.
+#[must_use]
+pub fn confirms_removal(refusal: &Status) -> bool {
+    refusal.metadata().get(REMOVED_HEADER).is_some_and(|value| value == REMOVAL_COMMITTED)
+}
 
 impl From<PeerRefusal> for Status {
     fn from(refusal: PeerRefusal) -> Self {
@@ -197,7 +206,9 @@ impl From<PeerRefusal> for Status {
             | PeerRefusal::OtherNode { .. } => Self::permission_denied(text),
             PeerRefusal::Removed { .. } => {
                 let mut status = Self::permission_denied(text);
-                status.metadata_mut().insert(REMOVED_METADATA_KEY, 1.into());
+                status
+                    .metadata_mut()
+                    .insert(REMOVED_HEADER, MetadataValue::from_static(REMOVAL_COMMITTED));
                 status
             }
             PeerRefusal::NotThisDirectory { .. }
@@ -462,6 +473,15 @@ mod tests {
         for (id, directory) in [(2, 12), (4, 14)] {
             open.check(Some(&connection(id)), &call(&identity(id, directory), None)).unwrap();
         }
+    }
+
+    #[test]
+    fn only_a_committed_removal_is_final() {
+        assert!(confirms_removal(&PeerRefusal::Removed { node: node(3) }.into()));
+        assert!(!confirms_removal(&PeerRefusal::NoMember { node: node(3) }.into()));
+        let mut of_previous_release = Status::permission_denied("node 3 was removed");
+        of_previous_release.metadata_mut().insert(REMOVED_HEADER, 1.into());
+        assert!(!confirms_removal(&of_previous_release));
     }
 
     /// Has no state, so it can verify nothing.

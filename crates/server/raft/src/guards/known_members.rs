@@ -14,13 +14,16 @@ use crate::{
     types::Members,
 };
 
-/// The current membership in this node's Raft log.
+/// The members in this node's Raft log: those of the committed membership, and those of a newer one.
+///
+/// A refused node gives up its keys permanently, so only a committed removal may exclude it. Until
+/// then it can still be elected, and the cluster may need it (ADR 0117).
 #[derive(Default)]
 struct LogMembership {
     /// Each member and the incarnation of its data directory, which is `None` until the member is
     /// first heard from.
     nodes: BTreeMap<NodeId, Option<Incarnation>>,
-    /// Log index of the membership entry.
+    /// Log index of the committed membership.
     index: u64,
 }
 
@@ -42,7 +45,7 @@ impl KnownMembers {
         &self.signed_lists
     }
 
-    /// Replaces the known membership with the one in the log entry at `index`.
+    /// Replaces the known members. The committed membership is in the log entry at `index`.
     pub(crate) fn replace(&self, nodes: BTreeMap<NodeId, Option<Incarnation>>, index: u64) {
         *self.log_membership.write() = LogMembership { nodes, index };
     }

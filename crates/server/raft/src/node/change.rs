@@ -19,7 +19,7 @@ pub enum MembershipStep {
     AddLearner(Member),
     /// Changes a member's address.
     Readdress(Member),
-    /// Makes exactly these members the voters. Voters that are not among them leave the cluster.
+    /// Makes exactly these members the voters. Voters that are not among them become learners.
     SetVoters(BTreeSet<NodeId>),
     /// Removes these non-voting members.
     RemoveLearners(BTreeSet<NodeId>),
@@ -80,8 +80,11 @@ impl RaftNode {
         let membership = self.0.raft.metrics().borrow_watched().membership_config.clone();
         let last_membership_log_id = *membership.log_id();
         let unchanged = [Precondition::LastMembershipLogId { last_membership_log_id }];
-        match self.0.raft.change_membership_if(step.into_openraft_change(), false, unchanged).await
-        {
+        // A voter stays as a learner, and leaves with a later entry. Nodes of release 0.12.0 refuse it
+        // as soon as they have that entry, and by then its vote must be gone for certain.
+        let keeps_former_voters = true;
+        let change = step.into_openraft_change();
+        match self.0.raft.change_membership_if(change, keeps_former_voters, unchanged).await {
             Ok(_) => Ok(()),
             Err(openraft::errors::RaftError::Fatal(fatal)) => Err(fatal.into()),
             Err(openraft::errors::RaftError::APIError(error)) => {

@@ -171,9 +171,8 @@ async fn assemble_and_start(
     let read_rounds = ReadRounds::new(network.clone());
     let RaftNetwork { peer_pool, peer_positions, snapshot_transfers, stopping, .. } = network;
     // The guards must know the members before the first call arrives.
-    let membership =
-        raft.with_raft_state(|state| state.membership_state.effective().clone()).await?;
-    peer_pool.update_membership(&membership);
+    let memberships = raft.with_raft_state(|state| state.membership_state.clone()).await?;
+    peer_pool.update_membership(memberships.committed(), memberships.effective());
 
     let leader_heard_at = LeaderHeardAt::default();
     let receiver = io.disk.as_ref().map(|disk| {
@@ -294,7 +293,7 @@ async fn publish_status_changes(
     let metrics = raft.metrics();
     while server.changed().await.is_ok() {
         let server = server.borrow_and_update().clone();
-        pool.update_membership(&server.membership_config);
+        pool.update_membership(&server.committed_membership_config, &server.membership_config);
         let leader_heard_at = leader_heard_at.lock().map(|at| at.elapsed());
         publish.send_replace(RaftStatus::from_server_change(
             &metrics.borrow_watched(),

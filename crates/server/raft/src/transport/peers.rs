@@ -21,11 +21,12 @@ use tonic::{
 };
 
 use crate::{
+    errors::node_id,
     guards::{
         identity::{LocalIdentity, PeerMetadata},
         known_members::KnownMembers,
     },
-    status::addresses_and_incarnations,
+    status::possible_members,
     transport::{
         dial::{CONNECT_TIMEOUT, PeerConnection, PeerDialer},
         link::{LinkRegistry, LinkedFollower},
@@ -115,16 +116,19 @@ impl PeerPool {
         &self.0.links
     }
 
-    /// Adopts a new membership, and drops the addresses and connections of nodes that are not
-    /// members.
-    pub(crate) fn update_membership(&self, membership: &Membership) {
-        let members = addresses_and_incarnations(membership);
-        let index = membership.log_id().map_or(0, |log_id| log_id.index);
-        let incarnations = members.iter().map(|(node, (_, incarnation))| (*node, *incarnation));
+    /// Adopts the committed and the newest membership, and drops the addresses and connections of
+    /// nodes that are in neither.
+    pub(crate) fn update_membership(&self, committed: &Membership, newest: &Membership) {
+        let members: BTreeMap<_, _> = possible_members(committed, newest)
+            .into_iter()
+            .filter_map(|(id, peer)| Some((node_id(*id)?, peer)))
+            .collect();
+        let index = committed.log_id().map_or(0, |log_id| log_id.index);
+        let incarnations = members.iter().map(|(node, peer)| (*node, peer.incarnation()));
         self.0.members.replace(incarnations.collect(), index);
         let mut routes = self.0.routes.lock();
         routes.addresses =
-            members.iter().map(|(node, (address, _))| (*node, address.clone())).collect();
+            members.iter().map(|(node, peer)| (*node, peer.address.clone())).collect();
         let PeerRoutes { addresses, advertised, channels, link_routes } = &mut *routes;
         advertised.retain(|node, _| !self.0.members.excludes(*node));
         channels.retain(|(node, _), _| !self.0.members.excludes(*node));

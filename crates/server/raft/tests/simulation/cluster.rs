@@ -1,6 +1,10 @@
 //! The machines of a cluster. They run in turn, one short step at a time.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use futures::FutureExt as _;
 use parking_lot::Mutex;
@@ -15,6 +19,7 @@ use crate::{
     network::{self, SharedNetwork},
     process::Process,
     register::{self, SharedHistory},
+    seals::SharedSeals,
 };
 
 /// Segments arrive between two steps, so no round trip is shorter than two of them.
@@ -27,6 +32,7 @@ pub(crate) struct Cluster {
     pub(crate) processes: BTreeMap<u64, Process>,
     pub(crate) wanted: WantedMembers,
     pub(crate) history: SharedHistory,
+    pub(crate) seals: SharedSeals,
 }
 
 impl Cluster {
@@ -39,6 +45,7 @@ impl Cluster {
             processes: BTreeMap::new(),
             wanted: WantedMembers::new((1..=size).collect()),
             history: SharedHistory::default(),
+            seals: SharedSeals::default(),
         };
         cluster.network.lock().round_trip = round_trip;
         (1..=size).for_each(|node| cluster.start(node));
@@ -123,12 +130,16 @@ impl Cluster {
 
     /// Begins a write of the register, which returns whether it has succeeded.
     pub(crate) fn write(&self, node: u64) -> JoinHandle<bool> {
-        self.spawn(node, |raft| register::write(raft, Arc::clone(&self.history)))
+        self.spawn(node, |raft| {
+            register::write(raft, Arc::clone(&self.history), Arc::clone(&self.seals))
+        })
     }
 
     /// The same for a read.
     pub(crate) fn read(&self, node: u64) -> JoinHandle<bool> {
-        self.spawn(node, |raft| register::read(raft, Arc::clone(&self.processes[&node].state)))
+        self.spawn(node, |raft| {
+            register::read(raft, Arc::clone(&self.processes[&node].state), Arc::clone(&self.seals))
+        })
     }
 
     /// The nodes that believe to lead, the newest last.
@@ -169,13 +180,22 @@ impl Cluster {
             && members.filter(|member| member.member.node != status.node).all(follows)
     }
 
+    /// Returns the unsealed nodes that vote in the newest membership of any of the wanted members.
+    pub(crate) fn unsealed_voters(&self) -> BTreeSet<u64> {
+        let wanted = self.wanted.nodes.iter().filter_map(|node| self.processes.get(node));
+        let members = wanted.flat_map(|process| process.status().members);
+        let voters = members.filter(|member| member.voter).map(|voter| voter.member.node.value());
+        voters.filter(|node| self.seals.lock().is_unsealed(*node)).collect()
+    }
+
     pub(crate) fn describe(&self) -> String {
         let line = |(node, process): (&u64, &Process)| {
             let metrics = process.raft.openraft().metrics();
             let metrics = openraft::async_runtime::WatchReceiver::borrow_watched(&metrics);
             format!(
-                "node {node}: {:?}, vote {}, last entry {:?}, applied {}, voters {:?}\n",
+                "node {node}: {:?}, {}, vote {}, last entry {:?}, applied {}, voters {:?}\n",
                 metrics.state,
+                if self.seals.lock().is_unsealed(*node) { "unsealed" } else { "sealed" },
                 metrics.vote,
                 metrics.last_log_index,
                 process.raft.applied(),

@@ -1,7 +1,8 @@
 //! Random lives: a cluster under load meets faults, and is healed.
 //!
 //! The register must be linearizable, and no two nodes apply different entries at one index. The
-//! healed cluster must find a leader, keep it, and answer every call.
+//! healed cluster must serve if it has an unsealed voter. Once all its members are unsealed, it must
+//! find a leader, keep it, and answer every call.
 
 use rand::{random_bool, random_range, seq::IteratorRandom as _};
 use tokio::task::JoinHandle;
@@ -33,6 +34,8 @@ enum Fault {
     CrashAll,
     HandOver,
     ChangeMembers,
+    /// The node stays sealed until the cluster has been healed and checked.
+    Seal,
 }
 
 fn one_of<T>(items: impl IntoIterator<Item = T>) -> Option<T> {
@@ -57,6 +60,7 @@ fn random_fault() -> Fault {
         CrashAll,
         HandOver,
         ChangeMembers,
+        Seal,
     ])
     .unwrap()
 }
@@ -95,6 +99,9 @@ fn inject(cluster: &mut Cluster, fault: Fault, node: u64) {
             cluster.spawn(from, |raft| async move { raft.transfer_leader(to).await });
         }
         Fault::ChangeMembers => change_members(cluster, node),
+        Fault::Seal => {
+            cluster.seals.lock().sealed.insert(node);
+        }
     }
 }
 
@@ -165,6 +172,24 @@ pub(crate) fn assert_steady(cluster: &mut Cluster, time: Millis) {
     assert_eq!(failed, 0, "calls failed\n{}", cluster.describe());
 }
 
+/// Requires that every unsealed voter of a healed cluster comes to serve, without any help.
+pub(crate) fn assert_serves(cluster: &mut Cluster) {
+    let deadline = cluster.now() + 60_000;
+    let mut failed_at = cluster.now();
+    // One success is not enough: a leader may serve for a moment before it seals itself.
+    while cluster.now() - failed_at < 2500 {
+        assert!(cluster.now() < deadline, "the cluster does not serve\n{}", cluster.describe());
+        cluster.run_for(250);
+        let writes =
+            Vec::from_iter(cluster.unsealed_voters().into_iter().map(|node| cluster.write(node)));
+        for write in writes {
+            if !cluster.finish(write) {
+                failed_at = cluster.now();
+            }
+        }
+    }
+}
+
 /// Waits until the cluster has been healthy under one leader for a while. Messages from the time of
 /// the faults can still cause an election until then.
 pub(crate) fn settle(cluster: &mut Cluster) {
@@ -186,6 +211,10 @@ fn random_life() -> Cluster {
     let round_trip = one_of([2, 2, 30, 30, 90, 300]).unwrap();
     let mut cluster = Cluster::formed(one_of([3, 3, 5]).unwrap(), round_trip);
     heal(&mut cluster, round_trip, 1.0);
+    let followers = cluster.wanted.nodes.iter().filter(|node| cluster.leader() != Some(**node));
+    let sealed = Vec::from_iter(followers.copied().filter(|_| random_bool(0.25)));
+    println!("sealed: {sealed:?}");
+    cluster.seals.lock().sealed.extend(sealed);
     for _ in 0..random_range(2..8) {
         load(&mut cluster, random_range(0..800), random_node);
         if let Some(node) = random_node(&cluster) {
@@ -202,6 +231,8 @@ fn random_life() -> Cluster {
     }
     heal(&mut cluster, round_trip, 1.0);
     load(&mut cluster, 500, random_node);
+    assert_serves(&mut cluster);
+    cluster.seals.lock().sealed.clear();
     settle(&mut cluster);
     assert_steady(&mut cluster, 2500);
     cluster.history.lock().check();
@@ -223,27 +254,4 @@ fn a_seed_is_replayed_exactly() {
     let first = runner.output(1);
     assert!(first == runner.output(1), "something in a life does not follow from its seed");
     assert!(first != runner.output(2));
-}
-
-/// Node 1 has appended the entry that removes node 3, and refuses that node from then on. The entry
-/// is not committed, so node 3 can still be elected. This tests that Raft recovers once node 3 hands
-/// over, not that the daemon decides to do so.
-#[test]
-fn a_cluster_recovers_if_it_elects_a_leaving_node_that_one_member_refuses() {
-    each_seed(0..3, || {
-        let mut cluster = Cluster::formed(3, 30);
-        assert_eq!(cluster.leader(), Some(1));
-        // Node 2 misses an entry, so that it can't win the next election.
-        cluster.isolate(2);
-        assert!(cluster.finish(cluster.write(1)));
-        cluster.isolate(1);
-        cluster.wanted.change(None, Some(3), cluster.history.lock().next_index());
-        cluster.until("the removal", 1000, |it| it.processes[&1].status().members.len() == 2);
-        cluster.network.lock().cuts.retain(|(from, to)| *from == 1 || *to == 1);
-        cluster.until("the election of node 3", 20_000, |it| it.leader() == Some(3));
-        cluster.network.lock().cuts.clear();
-        settle(&mut cluster);
-        assert_steady(&mut cluster, 2500);
-        cluster.history.lock().check();
-    });
 }

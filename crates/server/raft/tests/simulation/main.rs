@@ -7,8 +7,9 @@
 //! | `process`, `cluster` | a runtime with a paused clock for each node, and the steps of all |
 //! | `register` | the callers, and the check of what they saw |
 //! | `members` | changes of the members |
+//! | `seals` | which nodes are sealed, and what they learn of each other |
 //! | `faults` | random lives, and their laws |
-//! | `assumptions`, `slow_links` | scenarios |
+//! | `assumptions`, `removals`, `slow_links` | scenarios |
 //! | `seeds` | one process for each seed, so that it can be replayed |
 
 #![allow(clippy::unwrap_used, reason = "tests")]
@@ -23,6 +24,8 @@ mod members;
 mod network;
 mod process;
 mod register;
+mod removals;
+mod seals;
 mod seeds;
 mod slow_links;
 mod stream;

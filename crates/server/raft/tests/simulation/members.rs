@@ -5,9 +5,12 @@ use std::{collections::BTreeSet, time::Duration};
 use prost::Message as _;
 use strongroom_base::{ClusterId, Incarnation, NodeId};
 use strongroom_raft::{
-    Authority, Member, MemberListTracker, MembershipStep, RaftNode, RaftRole, RaftStatus,
+    Authority, Member, MemberListTracker, MemberStatus, MembershipAction, MembershipStep,
+    MembershipView, ObservedMember, RaftNode, RaftRole, RaftStatus, next_membership_action,
 };
 use strongroom_store_proto::store::{FormerMember, ListedMember, MemberList, MembersRecord};
+
+use crate::seals::SealReports;
 
 pub(crate) const CLUSTER: ClusterId = ClusterId::from_bytes([5; 16]);
 
@@ -57,54 +60,59 @@ impl WantedMembers {
     }
 }
 
-/// Does what the daemon does while it leads, but does not wait for new members to catch up.
-pub(crate) async fn reconcile(raft: RaftNode, lists: MemberListTracker) {
+/// Carries out the daemon's plan while this node leads, but does not wait for new members to catch up.
+pub(crate) async fn reconcile(raft: RaftNode, lists: MemberListTracker, reports: SealReports) {
     loop {
         tokio::time::sleep(Duration::from_millis(250)).await;
         let Some(wanted) = lists.wanted_members() else { continue };
         let status = raft.status();
-        if status.role != RaftRole::Leader || status.membership_changing {
+        if status.role != RaftRole::Leader {
             continue;
         }
+        let action = next_membership_action(&MembershipView {
+            leader: status.node,
+            changing: status.membership_changing,
+            joint: status.in_joint_consensus,
+            accepts_outage: false,
+            candidates: &observe_members(&status, &wanted, &reports),
+        });
         // Whatever fails is tried again.
-        match next_step(&status, &wanted) {
-            Some(MembershipStep::SetVoters(_)) if !wanted.contains(&status.node) => {
-                if let Some(to) = successor(&status, &wanted) {
-                    drop(raft.transfer_leader(to).await);
-                }
+        let step = match action {
+            MembershipAction::Nothing | MembershipAction::Wait(_) => continue,
+            MembershipAction::HandOver(to) => {
+                drop(raft.transfer_leader(to).await);
+                continue;
             }
-            Some(step) => {
-                drop(tokio::time::timeout(Duration::from_secs(10), raft.change_members(step)).await)
-            }
-            None => {}
+            MembershipAction::Add(node) => MembershipStep::AddLearner(member(node.value())),
+            MembershipAction::Change(step) => step,
+        };
+        drop(tokio::time::timeout(Duration::from_secs(10), raft.change_members(step)).await);
+    }
+}
+
+/// Describes the members and the wanted nodes, as the leader sees them.
+fn observe_members(
+    status: &RaftStatus,
+    wanted: &BTreeSet<NodeId>,
+    reports: &SealReports,
+) -> Vec<ObservedMember> {
+    let observe = |member: &MemberStatus| {
+        let node = member.member.node;
+        let is_heard = member.heard_ago.is_some_and(|ago| ago <= Duration::from_secs(2));
+        let report = reports.is_unsealed(node);
+        ObservedMember {
+            node,
+            is_wanted: wanted.contains(&node),
+            replacement: None,
+            is_member: true,
+            is_voter: member.voter,
+            is_reachable: node == status.node || (is_heard && report.is_some()),
+            is_steady: true,
+            is_unsealed: report == Some(true),
+            has_reported: true,
         }
-    }
-}
-
-/// Returns the first wanted voter that answers the leader. A member may refuse a leaving leader even
-/// on a healthy network.
-///
-/// The daemon needs more: a majority of the wanted voters must answer, or else it must have sealed
-/// itself and find an unsealed successor. The simulation has no seals, so it shows neither condition.
-fn successor(status: &RaftStatus, wanted: &BTreeSet<NodeId>) -> Option<NodeId> {
-    let answering = status
-        .members
-        .iter()
-        .filter(|it| it.voter && it.heard_ago.is_some_and(|ago| ago <= Duration::from_secs(2)));
-    answering.map(|it| it.member.node).find(|node| wanted.contains(node))
-}
-
-fn next_step(status: &RaftStatus, wanted: &BTreeSet<NodeId>) -> Option<MembershipStep> {
-    let members = status.members.iter();
-    let all: BTreeSet<_> = members.clone().map(|it| it.member.node).collect();
-    let voters: BTreeSet<_> = members.filter(|it| it.voter).map(|it| it.member.node).collect();
-    if status.in_joint_consensus {
-        Some(MembershipStep::Complete)
-    } else if let Some(new) = wanted.difference(&all).next() {
-        Some(MembershipStep::AddLearner(member(new.value())))
-    } else if voters != *wanted {
-        Some(MembershipStep::SetVoters(wanted.clone()))
-    } else {
-        (all != *wanted).then(|| MembershipStep::RemoveLearners(&all - wanted))
-    }
+    };
+    let members: BTreeSet<_> = status.members.iter().map(|member| member.member.node).collect();
+    let newcomers = wanted.difference(&members).map(|node| ObservedMember::newcomer(*node, true));
+    status.members.iter().map(observe).chain(newcomers).collect()
 }

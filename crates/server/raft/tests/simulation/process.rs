@@ -5,14 +5,17 @@ use std::{io, sync::Arc, time::Duration};
 use parking_lot::Mutex;
 use strongroom_base::LogIndex;
 use strongroom_raft::{
-    ApplyObserver, Authority, ExitHook, PeerPool, RaftConfig, RaftNode, RaftStatus,
+    ApplyObserver, Authority, ExitHook, RaftConfig, RaftNode, RaftStatus,
     conformance::{EntryApplier, NodeIo},
 };
 use strongroom_state::{AppliedEffects, ProposerPolicy};
-use strongroom_wire::peer::{ReportRequest, node_client::NodeClient};
+
 use tokio::{runtime::Runtime, sync::mpsc};
 use tokio_stream::wrappers::UnboundedReceiverStream;
-use tonic::transport::{Server, server::Connected as _};
+use tonic::{
+    service::InterceptorLayer,
+    transport::{Server, server::Connected as _},
+};
 
 use crate::{
     Millis,
@@ -20,6 +23,7 @@ use crate::{
     disk::{MemoryLog, MemoryState},
     members::{self, CLUSTER, id, incarnation},
     register,
+    seals::SealReports,
     stream::{SimulatedDialer, SimulatedStream},
 };
 
@@ -70,9 +74,11 @@ impl Process {
         let (listener, connections) = mpsc::unbounded_channel();
         cluster.network.lock().listeners.insert(node, listener);
         runtime.spawn(serve(raft.clone(), connections));
-        runtime.spawn(members::reconcile(raft.clone(), lists));
-        runtime.spawn(call_peers(raft.peers()));
-        register::answer_followers(&raft);
+        let reports = SealReports::new(id(node), Arc::clone(&cluster.seals));
+        runtime.spawn(members::reconcile(raft.clone(), lists, reports.clone()));
+        runtime.spawn(reports.clone().hand_over_while_sealed(raft.clone()));
+        runtime.spawn(reports.poll_peers(raft.clone()));
+        register::answer_followers(&raft, Arc::clone(&cluster.seals));
         Self { runtime, raft, state, is_paused: false, missed: 0 }
     }
 
@@ -100,7 +106,9 @@ impl Process {
 async fn serve(raft: RaftNode, mut connections: mpsc::UnboundedReceiver<SimulatedStream>) {
     let (for_tonic, incoming) = mpsc::unbounded_channel::<io::Result<SimulatedStream>>();
     let incoming = UnboundedReceiverStream::new(incoming);
-    tokio::spawn(Server::builder().add_service(raft.peer_service()).serve_with_incoming(incoming));
+    // As in the daemon, the guard also checks the calls that are not Raft's.
+    let mut server = Server::builder().layer(InterceptorLayer::new(raft.peer_guard()));
+    tokio::spawn(server.add_service(raft.peer_service()).serve_with_incoming(incoming));
     while let Some(mut connection) = connections.recv().await {
         let serve_link = raft.link_server();
         let for_tonic = for_tonic.clone();
@@ -112,17 +120,5 @@ async fn serve(raft: RaftNode, mut connections: mpsc::UnboundedReceiver<Simulate
                 Err(_) => {}
             }
         });
-    }
-}
-
-/// Keeps connections open, as the daemon does by asking for reports. Nobody serves this call here.
-async fn call_peers(peers: PeerPool) {
-    const EVERY: Duration = Duration::from_secs(1);
-    loop {
-        let call =
-            |channel| async { NodeClient::new(channel).report(ReportRequest::default()).await };
-        let channels = peers.nodes().into_iter().filter_map(|node| peers.channel(node));
-        let calls = tokio::time::timeout(EVERY, futures::future::join_all(channels.map(call)));
-        drop(tokio::join!(calls, tokio::time::sleep(EVERY)));
     }
 }

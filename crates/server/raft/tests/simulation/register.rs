@@ -27,7 +27,7 @@ use strongroom_store_proto::store::{Batch, Command, Transaction, command};
 use strongroom_wire::peer::{self, propose_response::Result as Verdict};
 use tokio::time::timeout;
 
-use crate::disk::MemoryState;
+use crate::{disk::MemoryState, seals::SharedSeals};
 
 const DEADLINE: Duration = Duration::from_secs(4);
 
@@ -145,10 +145,10 @@ fn write_command(proposer: NodeId, value: u64) -> Bytes {
     Command { format: 1, stamp_ms: value, body, signature: Vec::new() }.encode_to_vec().into()
 }
 
-pub(crate) async fn write(raft: RaftNode, history: SharedHistory) -> bool {
+pub(crate) async fn write(raft: RaftNode, history: SharedHistory, seals: SharedSeals) -> bool {
     let value = history.lock().begin(RegisterRequest::Write);
     let command = write_command(raft.watch().borrow().node, value);
-    let verdict = timeout(DEADLINE, ask_leader(&raft, command)).await.ok().flatten();
+    let verdict = timeout(DEADLINE, ask_leader(&raft, &seals, command)).await.ok().flatten();
     let mut history = history.lock();
     match verdict {
         Some(Verdict::Applied(applied)) => {
@@ -168,10 +168,12 @@ pub(crate) async fn write(raft: RaftNode, history: SharedHistory) -> bool {
     }
 }
 
-pub(crate) async fn read(raft: RaftNode, state: Arc<MemoryState>) -> bool {
+pub(crate) async fn read(raft: RaftNode, state: Arc<MemoryState>, seals: SharedSeals) -> bool {
     let call = state.history.lock().begin(|_| RegisterRequest::Read);
     let caught_up = async {
-        let Verdict::Applied(applied) = ask_leader(&raft, Bytes::new()).await? else { return None };
+        let Verdict::Applied(applied) = ask_leader(&raft, &seals, Bytes::new()).await? else {
+            return None;
+        };
         raft.wait_applied(LogIndex(applied.log_index)).await.ok()
     };
     let Ok(Some(())) = timeout(DEADLINE, caught_up).await else { return false };
@@ -184,29 +186,39 @@ pub(crate) async fn read(raft: RaftNode, state: Arc<MemoryState>) -> bool {
     true
 }
 
-async fn ask_leader(raft: &RaftNode, batch: Bytes) -> Option<Verdict> {
+async fn ask_leader(raft: &RaftNode, seals: &SharedSeals, batch: Bytes) -> Option<Verdict> {
     let node = raft.watch().borrow().node;
     let leader = raft.watch().borrow().leader?;
     if leader == node {
-        return answer(raft, node, batch).await;
+        return answer(raft, seals, node, batch).await;
     }
     let request = peer::ProposeRequest { batch, signature: Bytes::new() };
     raft.peers().links().link_to_leader(leader)?.propose(request).await?.result
 }
 
-pub(crate) fn answer_followers(raft: &RaftNode) {
+pub(crate) fn answer_followers(raft: &RaftNode, seals: SharedSeals) {
     let raft = raft.clone();
     raft.peers().links().set_batch_handler(move |follower, request| {
         let raft = raft.clone();
+        let seals = Arc::clone(&seals);
         Box::pin(async move {
-            peer::ProposeResponse { result: answer(&raft, follower, request.batch).await }
+            peer::ProposeResponse { result: answer(&raft, &seals, follower, request.batch).await }
         })
     });
 }
 
-async fn answer(raft: &RaftNode, caller: NodeId, batch: Bytes) -> Option<Verdict> {
+async fn answer(
+    raft: &RaftNode,
+    seals: &SharedSeals,
+    caller: NodeId,
+    batch: Bytes,
+) -> Option<Verdict> {
+    let node = raft.watch().borrow().node;
+    let is_sealed = !seals.lock().is_unsealed(node.value());
     let index = if batch.is_empty() {
         raft.read_index().await.ok()?
+    } else if is_sealed {
+        return Some(Verdict::NotProposed(peer::NotProposed::default()));
     } else {
         match raft.propose(batch).await {
             Ok(proposed) => proposed.index,

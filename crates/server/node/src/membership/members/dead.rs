@@ -45,7 +45,10 @@ impl DeadMemberRemover {
         let longest = Duration::from_secs(60 * minutes);
         let Some(node) = self.observe(core.node, &status.members, longest) else { return };
         let pauses = self.last_attempt.is_some_and(|at| at.elapsed() < RETRY_PAUSE);
-        let is_wanted = |it: &&MemberStatus| it.voter && members.contains(it.member.node);
+        let is_wanted = |member: &&MemberStatus| {
+            // A vote that is not committed may still be taken back.
+            member.voter && member.settled_voter && members.contains(member.member.node)
+        };
         if minutes == 0 || status.members.iter().filter(is_wanted).count() <= REMAINING_VOTERS_MIN {
             return;
         }

@@ -1,36 +1,47 @@
-//! Plans the next step from Raft's current membership to the desired one. Does no I/O.
+//! Plans the next step from Raft's current membership to the desired one. Does no I/O. The server
+//! and the simulation both carry out these plans.
 
 use std::collections::BTreeSet;
 
 use strongroom_base::NodeId;
-use strongroom_model::DesiredMemberList;
-use strongroom_raft::MembershipStep;
+
+use crate::node::MembershipStep;
+
+/// The obstacle of a leader that must hand over before it leaves.
+const NO_SUCCESSOR: &str = "no other member can lead";
 
 /// A member, or a node that is to become one, as the leader sees it.
 #[derive(Clone, Copy, Debug)]
 #[allow(clippy::struct_excessive_bools, reason = "independent observations, each named")]
-pub(super) struct ObservedMember {
-    pub(super) node: NodeId,
+pub struct ObservedMember {
+    pub node: NodeId,
+    /// Whether the administrators want the node as a member.
+    pub is_wanted: bool,
+    /// The node that is to take this one's place, if it is being replaced.
+    pub replacement: Option<NodeId>,
     /// Whether the node is in Raft's membership.
-    pub(super) is_member: bool,
+    pub is_member: bool,
     /// Whether the node has a vote in Raft's current membership.
-    pub(super) is_voter: bool,
+    pub is_voter: bool,
     /// Whether the node acknowledges entries, and has nearly all of them.
-    pub(super) is_reachable: bool,
+    pub is_reachable: bool,
     /// Whether the node has been reachable for a while.
-    pub(super) is_steady: bool,
+    pub is_steady: bool,
     /// Whether the node is unsealed, which makes it a better successor as leader and a ready
     /// replacement.
-    pub(super) is_unsealed: bool,
+    pub is_unsealed: bool,
     /// Whether the node was started, and has reported itself.
-    pub(super) has_reported: bool,
+    pub has_reported: bool,
 }
 
 impl ObservedMember {
-    /// Describes a node that is not in Raft's membership yet.
-    pub(super) const fn newcomer(node: NodeId, has_reported: bool) -> Self {
+    /// Describes a wanted node that is not in Raft's membership yet.
+    #[must_use]
+    pub const fn newcomer(node: NodeId, has_reported: bool) -> Self {
         Self {
             node,
+            is_wanted: true,
+            replacement: None,
             is_member: false,
             is_voter: false,
             is_reachable: false,
@@ -42,22 +53,23 @@ impl ObservedMember {
 }
 
 /// What the leader knows about the members when it plans the next membership step.
-pub(super) struct MembershipView<'a> {
+pub struct MembershipView<'a> {
     /// The id of this node, which leads and plans the membership change.
-    pub(super) leader: NodeId,
+    pub leader: NodeId,
     /// Whether the newest membership is not committed yet.
-    pub(super) changing: bool,
+    pub changing: bool,
     /// Whether an earlier change of the voters is half done (joint consensus).
-    pub(super) joint: bool,
-    /// The members that administrators want the cluster to have.
-    pub(super) desired: &'a DesiredMemberList,
+    pub joint: bool,
+    /// Whether an administrator has accepted that the remaining members may not be able to serve.
+    pub accepts_outage: bool,
     /// Every current member and every node that is to become one, with its health.
-    pub(super) candidates: &'a [ObservedMember],
+    pub candidates: &'a [ObservedMember],
 }
 
 /// What the leader should do next to reach the desired membership.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum MembershipAction {
+pub enum MembershipAction {
+    /// The membership is as desired, or a change is on its way.
     Nothing,
     /// Nothing can be done until the described obstacle is gone.
     Wait(String),
@@ -65,11 +77,13 @@ pub(super) enum MembershipAction {
     HandOver(NodeId),
     /// Add this node as a learner, so that it begins to receive the log.
     Add(NodeId),
+    /// Make this change to the membership.
     Change(MembershipStep),
 }
 
 /// Plans the leader's next step from Raft's current membership towards the desired members.
-pub(super) fn next_membership_action(view: &MembershipView<'_>) -> MembershipAction {
+#[must_use]
+pub fn next_membership_action(view: &MembershipView<'_>) -> MembershipAction {
     if view.changing {
         return MembershipAction::Nothing;
     }
@@ -85,43 +99,60 @@ pub(super) fn next_membership_action(view: &MembershipView<'_>) -> MembershipAct
         return plan_voter_change(view, &present_voters, desired_voters);
     }
     let is_unwanted =
-        |it: &&ObservedMember| it.is_member && !it.is_voter && !view.desired.contains(it.node);
+        |member: &&ObservedMember| member.is_member && !member.is_voter && !member.is_wanted;
     let unwanted: BTreeSet<NodeId> =
-        view.candidates.iter().filter(is_unwanted).map(|it| it.node).collect();
+        view.candidates.iter().filter(is_unwanted).map(|member| member.node).collect();
     if unwanted.is_empty() {
         return MembershipAction::Nothing;
+    }
+    // A node can lead without a vote: it completed a change that an earlier leader began, or was
+    // elected before it knew that it had lost its vote.
+    if unwanted.contains(&view.leader) {
+        return match view.successor(&present_voters) {
+            Some(successor) => MembershipAction::HandOver(successor),
+            None => MembershipAction::Wait(NO_SUCCESSOR.to_owned()),
+        };
     }
     MembershipAction::Change(MembershipStep::RemoveLearners(unwanted))
 }
 
-/// Plans the change to a new set of Raft voters. Waits if too few are reachable, and hands over
+/// Plans the change to a new set of Raft voters. Waits if they could not serve, and hands over
 /// first if the leader leaves.
 fn plan_voter_change(
     view: &MembershipView<'_>,
     present_voters: &BTreeSet<NodeId>,
     desired_voters: BTreeSet<NodeId>,
 ) -> MembershipAction {
-    let reachable = |node: &&NodeId| view.candidate(**node).is_some_and(|it| it.is_reachable);
-    let count = desired_voters.iter().filter(reachable).count();
+    let count = view.reachable(&desired_voters).count();
     let majority = desired_voters.len() / 2 + 1;
-    if count < majority && !view.desired.without_majority {
+    if count < majority && !view.accepts_outage {
         return MembershipAction::Wait(format!(
             "of the {} members that would remain, only {count} can be reached",
             desired_voters.len()
         ));
     }
+    // The request for the removal checked this too, but a member may have restarted since then.
+    let leaves_unsealed = |member: &ObservedMember| {
+        member.is_voter && member.is_unsealed && !desired_voters.contains(&member.node)
+    };
+    if view.candidates.iter().any(leaves_unsealed)
+        && !view.reachable(&desired_voters).any(|member| member.is_unsealed)
+        && !view.accepts_outage
+    {
+        return MembershipAction::Wait(
+            "none of the members that would remain is unsealed and reachable: unseal one"
+                .to_owned(),
+        );
+    }
     if !desired_voters.contains(&view.leader) {
         // The successor must have a vote already.
-        let stays = desired_voters.intersection(present_voters).copied();
-        let able = stays.filter(|node| view.candidate(*node).is_some_and(|it| it.is_reachable));
-        let best = able.max_by_key(|node| view.candidate(*node).is_some_and(|it| it.is_unsealed));
-        if let Some(successor) = best {
+        if let Some(successor) = view.successor(&(&desired_voters & present_voters)) {
             return MembershipAction::HandOver(successor);
         }
         // All other voters are new: they get their votes before this leader gives up its own.
         let grown: BTreeSet<NodeId> = desired_voters.union(present_voters).copied().collect();
         if grown == *present_voters {
-            return MembershipAction::Wait("no other member can lead".to_owned());
+            return MembershipAction::Wait(NO_SUCCESSOR.to_owned());
         }
         return MembershipAction::Change(MembershipStep::SetVoters(grown));
     }
@@ -130,7 +161,7 @@ fn plan_voter_change(
 
 /// Returns the nodes that have a vote in Raft before the planned membership step.
 fn current_voters(view: &MembershipView<'_>) -> BTreeSet<NodeId> {
-    view.candidates.iter().filter(|it| it.is_voter).map(|it| it.node).collect()
+    view.candidates.iter().filter(|member| member.is_voter).map(|member| member.node).collect()
 }
 
 impl MembershipView<'_> {
@@ -139,32 +170,37 @@ impl MembershipView<'_> {
         self.candidates.iter().find(|candidate| candidate.node == node)
     }
 
+    /// Returns those of `nodes` that the leader reaches.
+    fn reachable(&self, nodes: &BTreeSet<NodeId>) -> impl Iterator<Item = &ObservedMember> {
+        self.candidates.iter().filter(|member| member.is_reachable && nodes.contains(&member.node))
+    }
+
+    /// Returns the one of `voters` that should lead next: it is reachable, and unsealed if possible.
+    fn successor(&self, voters: &BTreeSet<NodeId>) -> Option<NodeId> {
+        self.reachable(voters).max_by_key(|member| member.is_unsealed).map(|member| member.node)
+    }
+
     /// Returns the voters that there should be after the next step.
     fn next_voters(&self) -> BTreeSet<NodeId> {
-        let votes = |it: &&ObservedMember| match self.desired.contains(it.node) {
-            true => it.is_voter || it.is_steady,
-            false => it.is_voter && self.is_still_needed(it),
+        let votes = |member: &&ObservedMember| match member.is_wanted {
+            true => member.is_voter || member.is_steady,
+            false => member.is_voter && self.is_still_needed(member),
         };
-        self.candidates.iter().filter(votes).map(|it| it.node).collect()
+        self.candidates.iter().filter(votes).map(|member| member.node).collect()
     }
 
     /// Whether a leaving member must stay because its replacement is not ready. A replacement is
     /// ready when it has a vote or is about to get one, and is unsealed if the old member is.
     fn is_still_needed(&self, old: &ObservedMember) -> bool {
-        let mut replacements =
-            self.desired.members().iter().filter(|member| member.replaces.contains(&old.node));
-        replacements.any(|member| {
-            let Some(new) = self.candidate(member.node) else { return true };
-            let has_vote = new.is_voter || new.is_steady;
-            !has_vote || (old.is_unsealed && !new.is_unsealed)
-        })
+        let Some(replacement) = old.replacement else { return false };
+        let Some(new) = self.candidate(replacement) else { return true };
+        let has_vote = new.is_voter || new.is_steady;
+        !has_vote || (old.is_unsealed && !new.is_unsealed)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use strongroom_base::LogIndex;
-    use strongroom_store_proto::store;
 
     use super::*;
 
@@ -176,27 +212,21 @@ mod tests {
         ids.iter().copied().map(node).collect()
     }
 
-    /// `(id, id of the member that it replaces or 0)`.
-    fn wanted(members: &[(u64, u64)]) -> DesiredMemberList {
-        let member = |(node_id, replaces): &(u64, u64)| store::ListedMember {
-            node_id: *node_id,
-            replaces: Some(*replaces).filter(|id| *id != 0).into_iter().collect(),
-        };
-        DesiredMemberList::from_stored(&store::MemberList {
-            cluster_id: vec![1; 16],
-            history_id: vec![2; 16],
-            number: 1,
-            members: members.iter().map(member).collect(),
-            highest_node_id: 9,
-            former: vec![store::FormerMember { node_id: 8, decided_at: LogIndex(1).0 }],
-            without_majority: false,
-        })
-        .unwrap()
+    /// The desired members, each as its id and the id of the member that it replaces, or 0.
+    struct Wanted {
+        members: Vec<(u64, u64)>,
+        accepts_outage: bool,
+    }
+
+    fn wanted(members: &[(u64, u64)]) -> Wanted {
+        Wanted { members: members.to_vec(), accepts_outage: false }
     }
 
     fn voter(id: u64) -> ObservedMember {
         ObservedMember {
             node: node(id),
+            is_wanted: true,
+            replacement: None,
             is_member: true,
             is_voter: true,
             is_reachable: true,
@@ -214,17 +244,26 @@ mod tests {
         ObservedMember { is_reachable: false, is_steady: false, is_unsealed: false, ..voter(id) }
     }
 
-    fn step(
-        own: u64,
-        desired_voters: &DesiredMemberList,
-        candidates: &[ObservedMember],
-    ) -> MembershipAction {
+    fn sealed(id: u64) -> ObservedMember {
+        ObservedMember { is_unsealed: false, ..voter(id) }
+    }
+
+    fn step(leader: u64, wanted: &Wanted, candidates: &[ObservedMember]) -> MembershipAction {
+        let with_wishes = |member: &ObservedMember| {
+            let id = member.node.value();
+            let replacement = wanted.members.iter().find(|(_, old)| *old == id);
+            ObservedMember {
+                is_wanted: wanted.members.iter().any(|(new, _)| *new == id),
+                replacement: replacement.map(|(new, _)| node(*new)),
+                ..*member
+            }
+        };
         next_membership_action(&MembershipView {
-            leader: node(own),
+            leader: node(leader),
             changing: false,
             joint: false,
-            desired: desired_voters,
-            candidates,
+            accepts_outage: wanted.accepts_outage,
+            candidates: &Vec::from_iter(candidates.iter().map(with_wishes)),
         })
     }
 
@@ -264,8 +303,7 @@ mod tests {
         );
         // Still sealed: it votes, and the old one stays.
         assert_eq!(step(1, &desired_voters, &with(learner(4, true, false))), set(&[1, 2, 3, 4]));
-        let sealed = ObservedMember { is_unsealed: false, ..voter(4) };
-        assert_eq!(step(1, &desired_voters, &with(sealed)), MembershipAction::Nothing);
+        assert_eq!(step(1, &desired_voters, &with(sealed(4))), MembershipAction::Nothing);
         assert_eq!(step(1, &desired_voters, &with(learner(4, true, true))), set(&[1, 3, 4]));
         // A dead member is replaced by a sealed one, too.
         let dead = [voter(1), down(2), voter(3), learner(4, true, false)];
@@ -289,20 +327,46 @@ mod tests {
         let mut desired_voters = wanted(&[(1, 0), (3, 0)]);
         let candidates = [voter(1), voter(2), down(3)];
         assert!(matches!(step(1, &desired_voters, &candidates), MembershipAction::Wait(_)));
-        desired_voters.without_majority = true;
+        desired_voters.accepts_outage = true;
         assert_eq!(step(1, &desired_voters, &candidates), set(&[1, 3]));
     }
 
     #[test]
+    fn the_last_unsealed_voter_stays_unless_an_outage_is_accepted() {
+        let mut desired_voters = wanted(&[(1, 0), (2, 0)]);
+        let candidates = [sealed(1), sealed(2), voter(3)];
+        for leader in [1, 3] {
+            assert!(matches!(
+                step(leader, &desired_voters, &candidates),
+                MembershipAction::Wait(_)
+            ));
+        }
+        assert_eq!(step(1, &desired_voters, &[sealed(1), sealed(2), sealed(3)]), set(&[1, 2]));
+        desired_voters.accepts_outage = true;
+        assert_eq!(step(1, &desired_voters, &candidates), set(&[1, 2]));
+    }
+
+    #[test]
+    fn a_leader_without_a_vote_hands_over_instead_of_removing_itself() {
+        let desired_voters = wanted(&[(1, 0), (2, 0)]);
+        let leader = learner(3, true, true);
+        assert_eq!(
+            step(3, &desired_voters, &[voter(1), sealed(2), leader]),
+            MembershipAction::HandOver(node(1))
+        );
+        let alone = step(3, &desired_voters, &[down(1), down(2), leader]);
+        assert!(matches!(alone, MembershipAction::Wait(_)));
+    }
+
+    #[test]
     fn what_an_earlier_leader_began_is_completed_first() {
-        let desired_voters = wanted(&[(1, 0)]);
-        let candidates = [voter(1), voter(2)];
+        let candidates = [voter(1), ObservedMember { is_wanted: false, ..voter(2) }];
         let (own, candidates) = (node(1), &candidates);
         let view = MembershipView {
             leader: own,
             changing: false,
             joint: true,
-            desired: &desired_voters,
+            accepts_outage: false,
             candidates,
         };
         assert_eq!(
