@@ -86,7 +86,8 @@ pub struct Config {
     pub token: Option<Token>,
     /// Time limit of a call, including all its attempts.
     pub timeout: Duration,
-    /// Time limit for name resolution, connecting and the TLS handshake together.
+    /// Time limit for name resolution, connecting and the TLS handshake together. An open connection
+    /// gets this long, and at least three seconds, to respond to a keep-alive ping.
     pub connect_timeout: Duration,
     /// Maximum number of HTTP/2 connections to one node. Another is opened when the existing ones
     /// have many calls in progress.

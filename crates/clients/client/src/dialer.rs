@@ -7,6 +7,7 @@ use http::Uri;
 use hyper::rt::{Read, Write};
 
 use crate::{
+    attempt::CALL_TIMEOUT_MAX,
     balance::version_check,
     config::{Config, ConfigError},
     tls::{self, ConnectError},
@@ -68,6 +69,9 @@ pub struct Windows {
     pub connection_bytes: u32,
 }
 
+/// The shortest time that a node gets to respond to a keep-alive ping.
+const KEEP_ALIVE_TIMEOUT_MIN: Duration = Duration::from_secs(3);
+
 /// Dials nodes, with this crate's TLS or a custom dialler. Clones are cheap.
 #[derive(Clone, Debug)]
 pub(crate) struct ClientConnector {
@@ -76,6 +80,8 @@ pub(crate) struct ClientConnector {
     windows: Option<Windows>,
     /// How long a new connection waits for the node to report its version.
     version_check_timeout: Duration,
+    /// A connection that does not respond to a keep-alive ping for this long is closed.
+    keep_alive_timeout: Duration,
 }
 
 /// How the client opens connections to nodes: with this crate's TLS, or with the caller's own
@@ -93,7 +99,10 @@ impl ClientConnector {
             None => DialMethod::BuiltIn(tls::NodeConnector::new(config)?),
         };
         let version_check_timeout = version_check::check_timeout(config.timeout);
-        Ok(Self { dial_method, windows: config.windows, version_check_timeout })
+        // A caller who waits long for a new connection must not lose an open one sooner.
+        let keep_alive_timeout =
+            config.connect_timeout.clamp(KEEP_ALIVE_TIMEOUT_MIN, CALL_TIMEOUT_MAX);
+        Ok(Self { dial_method, windows: config.windows, version_check_timeout, keep_alive_timeout })
     }
 
     /// Restricts this connector to nodes, for data that no front may see. A custom dialler must
@@ -109,6 +118,11 @@ impl ClientConnector {
     /// Returns the flow-control windows for new connections, if they differ from hyper's defaults.
     pub(crate) fn windows(&self) -> Option<Windows> {
         self.windows
+    }
+
+    /// Returns how long a connection may take to respond to a keep-alive ping.
+    pub(crate) fn keep_alive_timeout(&self) -> Duration {
+        self.keep_alive_timeout
     }
 
     /// Returns how long a new connection waits for the node to report its version.

@@ -178,7 +178,10 @@ impl Dispatcher<'_> {
             Command::Setup(args) => standalone(move || {
                 without_session(setup::run(&args, global.token_file.as_deref(), output, self))
             }),
-            Command::Health(args) => standalone(move || health::run(&args, output)),
+            Command::Health(args) => standalone(move || {
+                let timeout = settings::resolve_request_timeout(global, environment, None)?;
+                health::run(&args, timeout, output)
+            }),
             Command::Apply(args) => {
                 connected(move |session| apply::run(args, session, environment))
             }

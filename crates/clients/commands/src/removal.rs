@@ -1,7 +1,5 @@
 //! Reports the result of a command that takes access away, with whatever access remains.
 
-use std::time::Duration;
-
 use serde::Serialize;
 use strongroom_admin_workflows::{
     effective_access::REQUIREMENT,
@@ -9,9 +7,6 @@ use strongroom_admin_workflows::{
 };
 
 use crate::{connect::CommandSession, output::printable, progress::with_spinner};
-
-/// The time limit of the check. The removal is in force before the check begins.
-const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Prints the result `text` of a removal. Then it checks that the access is gone, and warns of each
 /// way in which it remains.
@@ -39,7 +34,9 @@ pub(crate) async fn report_removal_with(
     }
     let output = session.output;
     output.print_text(text)?;
-    let check = tokio::time::timeout(CHECK_TIMEOUT, remaining_access::check(session, removal));
+    // The removal is in force already, so the check must not hold up the command for long.
+    let check =
+        tokio::time::timeout(session.settings.timeout, remaining_access::check(session, removal));
     let unchecked =
         |why| vec![format!("not checked: whether the access remains in another way: {why}")];
     warnings.extend(match with_spinner(output, "checking what access remains", check).await {

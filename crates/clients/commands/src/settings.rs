@@ -155,7 +155,7 @@ fn token_source(
 
 /// Takes the timeout from `--timeout`, `STRONGROOM_TIMEOUT`, the profile or the default, and checks
 /// its range.
-fn resolve_request_timeout(
+pub(crate) fn resolve_request_timeout(
     global: &GlobalArgs,
     environment: &Environment,
     profile: Option<f64>,

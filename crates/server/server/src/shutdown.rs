@@ -47,7 +47,7 @@ pub async fn stop(node: Arc<RunningNode>) {
     )
     .await;
     unseal::seal(&core);
-    unseal::wait_until_wiped(&core).await;
+    unseal::wait_until_wiped(&core, unseal::WIPE_TIMEOUT).await;
     node.stop_serving_peers.cancel();
     let _ = tokio::time::timeout(time_limit / 4, core.cluster.raft.shutdown()).await;
     node.tasks.close();

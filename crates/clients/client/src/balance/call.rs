@@ -26,8 +26,9 @@ use crate::{
     retry::{self, Next},
 };
 
-/// Maximum number of rounds over all nodes in one call.
-const ROUNDS_MAX: u32 = 64;
+/// Maximum number of rounds over all nodes in one call. With the backoff between them, they outlast
+/// the longest deadline that a node accepts.
+const ROUNDS_MAX: u32 = 128;
 /// How often to check for another healthy node after a call's node has stopped responding.
 const HEALTHY_NODE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 

@@ -37,8 +37,7 @@ use crate::{
 
 /// A connection without incoming data for this long is sent a keep-alive ping.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
-/// A connection that does not respond to a keep-alive ping for this long is closed.
-const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// The `User-Agent` of this client.
 const CLIENT_USER_AGENT: &str = concat!("strongroom-client/", env!("CARGO_PKG_VERSION"));
 
@@ -248,7 +247,7 @@ impl ConnectionInner {
         builder
             .timer(TokioTimer::new())
             .keep_alive_interval(KEEP_ALIVE_INTERVAL)
-            .keep_alive_timeout(KEEP_ALIVE_TIMEOUT);
+            .keep_alive_timeout(self.connector.keep_alive_timeout());
         if let Some(windows) = self.connector.windows() {
             builder
                 .initial_stream_window_size(windows.stream_bytes)

@@ -207,10 +207,7 @@ impl ChartJob {
     /// Returns the seal status of each node that responds.
     async fn seal_statuses(&self) -> anyhow::Result<Vec<SealStatusResponse>> {
         let client = self.client(None).await?;
-        let calls = client
-            .nodes()
-            .iter()
-            .map(async |node| node.with_timeout(Duration::from_secs(2)).seal_status().await);
+        let calls = client.nodes().iter().map(strongroom_client::Node::seal_status);
         Ok(futures::future::join_all(calls).await.into_iter().flatten().collect())
     }
 

@@ -15,9 +15,6 @@ use crate::{
     output::{Output, printable},
 };
 
-const HEALTH_PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-/// A node waits for the others' reports before it answers `/can-stop`.
-const CAN_STOP_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 #[derive(Args)]
@@ -38,37 +35,37 @@ pub(crate) struct HealthArgs {
 }
 
 /// Runs `strongroom health`: asks a monitoring port, and fails unless the status is 200.
-pub(crate) fn run(args: &HealthArgs, output: Output) -> anyhow::Result<u8> {
+pub(crate) fn run(args: &HealthArgs, timeout: Duration, output: Output) -> anyhow::Result<u8> {
     let question = match args {
         HealthArgs { live: true, .. } => ("livez", "running"),
         HealthArgs { can_stop: true, .. } => ("can-stop", "safe to stop"),
         _ => ("readyz", "ready"),
     };
-    wait_for_yes(args.monitor, question, Duration::from_secs(args.wait))?;
+    wait_for_yes(args.monitor, question, timeout, Duration::from_secs(args.wait))?;
     print_success(output, question.1.to_owned()).map(|()| EXIT_SUCCESS)
 }
 
 /// Asks until the answer is positive, or `patience` is used up. A question is a path, and the state
-/// that it asks for.
+/// that it asks for. Each request may take `timeout`.
 pub(super) fn wait_for_yes(
     monitor: SocketAddr,
     question: (&str, &str),
+    timeout: Duration,
     patience: Duration,
 ) -> anyhow::Result<()> {
     let began = Instant::now();
     loop {
-        match ask(monitor, question) {
+        match ask(monitor, question, timeout) {
             Err(_) if began.elapsed() < patience => std::thread::sleep(RETRY_DELAY),
             answer => return answer,
         }
     }
 }
 
-fn ask(monitor: SocketAddr, (path, state): (&str, &str)) -> anyhow::Result<()> {
-    let timeout = if path == "can-stop" { CAN_STOP_TIMEOUT } else { HEALTH_PROBE_TIMEOUT };
+fn ask(monitor: SocketAddr, (path, state): (&str, &str), timeout: Duration) -> anyhow::Result<()> {
     let probe = || {
         let (mut stream, mut response) =
-            (TcpStream::connect_timeout(&monitor, HEALTH_PROBE_TIMEOUT)?, String::new());
+            (TcpStream::connect_timeout(&monitor, timeout)?, String::new());
         stream.set_read_timeout(Some(timeout))?;
         stream.write_all(format!("GET /{path} HTTP/1.0\r\n\r\n").as_bytes())?;
         stream.take(4096).read_to_string(&mut response)?;

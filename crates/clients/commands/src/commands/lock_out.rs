@@ -3,8 +3,6 @@
 
 mod suspects;
 
-use std::time::Duration;
-
 use anyhow::{Context as _, ensure};
 use clap::{Args, builder::NonEmptyStringValueParser};
 use serde_json::{Value, json};
@@ -20,10 +18,6 @@ use crate::{
     progress::with_spinner,
     times::{time_text, unix_ms},
 };
-
-/// The time limit for searching what the locked-out persons created. The lockout itself is done by
-/// then, and `audit exposure` does the full search.
-const LEFTOVER_SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Args)]
 #[command(after_help = "\
@@ -84,8 +78,9 @@ pub(crate) async fn run(args: LockOutArgs, session: CommandSession) -> anyhow::R
         certificates.push(revoked.certificate_id);
     }
 
+    // The lock-out is done, and `audit exposure` does the full search, so this one has a time limit.
     let searched = tokio::time::timeout(
-        LEFTOVER_SEARCH_TIMEOUT,
+        session.settings.timeout,
         warn_of_surviving_access(&session, &persons, &mut warnings),
     )
     .await;
@@ -93,7 +88,7 @@ pub(crate) async fn run(args: LockOutArgs, session: CommandSession) -> anyhow::R
         warnings.push("not all that they have created could be searched".to_owned());
     }
     let approvers = lock_out::warn_of_missing_approvers(&session);
-    if let Ok(Ok(warning)) = tokio::time::timeout(LEFTOVER_SEARCH_TIMEOUT, approvers).await {
+    if let Ok(Ok(warning)) = tokio::time::timeout(session.settings.timeout, approvers).await {
         warnings.extend(warning);
     }
     let users = persons.iter().map(|person| format!(" --user={}", shell_quote(&person.name)));

@@ -22,7 +22,7 @@ use crate::{
     views,
 };
 
-/// How long `cluster remove` waits for the member to leave.
+/// How long `cluster remove` waits for the member to leave, unless `--timeout` is longer.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause between two checks of whether the member has left.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -199,7 +199,7 @@ pub(crate) async fn remove_member(
             if !members.iter().any(|member| member.node_id == node_id) {
                 break;
             }
-            if started_at.elapsed() > REMOVAL_TIMEOUT {
+            if started_at.elapsed() > REMOVAL_TIMEOUT.max(session.settings.timeout) {
                 bail!(
                     "node {node_id} is to leave, but has not left yet: `strongroom status` says what \
                      it waits for"

@@ -1,11 +1,9 @@
 //! `strongroom seal`: seals one node, or the whole cluster.
 
-use std::time::Duration;
-
 use clap::Args;
 use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use strongroom_client::{
-    Node,
+    Error, Node,
     proto::{MarkClusterSealedRequest, MarkClusterSealedResponse, NodeState, SealStatusResponse},
     reason,
 };
@@ -14,17 +12,7 @@ use super::{
     status::unasked_members,
     unseal::{EXIT_NODE_FAILED, NodeSealResult, print_seal_statuses},
 };
-use crate::{connect::CommandSession, progress::with_spinner};
-
-/// The base timeout for committing the cluster's seal mark. `MARKING_ROUND_TRIPS` round trips
-/// between the members are added to it.
-const MARKING_TIMEOUT: Duration = Duration::from_secs(2);
-/// How many round trips between the nodes are added to the timeout for committing the mark that
-/// keeps the cluster sealed.
-const MARKING_ROUND_TRIPS: u32 = 12;
-/// The limit on the round-trip time that a node may report. No cluster works with a longer one, and
-/// a compromised node could report any value to delay sealing.
-const ROUND_TRIP_MAX: Duration = Duration::from_millis(600);
+use crate::{connect::CommandSession, output::printable, progress::with_spinner};
 
 #[derive(Args)]
 #[command(after_help = "\
@@ -43,8 +31,15 @@ pub(crate) struct SealArgs {
 pub(crate) async fn seal(args: SealArgs, session: CommandSession) -> anyhow::Result<u8> {
     let nodes = session.client.nodes();
     let (chosen, mark) = match args.all {
-        true => (nodes, commit_cluster_seal_mark(nodes).await),
-        false => (&nodes[..1], MarkClusterSealedResponse::default()),
+        true => {
+            let marking = commit_cluster_seal_mark(nodes);
+            (nodes, with_spinner(session.output, "sealing the cluster", marking).await)
+        }
+        false => (&nodes[..1], Ok(MarkClusterSealedResponse::default())),
+    };
+    let (mark, failures) = match mark {
+        Ok(mark) => (mark, Vec::new()),
+        Err(failures) => (MarkClusterSealedResponse::default(), failures),
     };
     let seals = chosen.iter().map(|node| seal_node(node, mark.nodes_sealed));
     let statuses = with_spinner(session.output, "sealing", join_all(seals)).await;
@@ -57,27 +52,36 @@ pub(crate) async fn seal(args: SealArgs, session: CommandSession) -> anyhow::Res
     }
     let stay_sealed = check_nodes_stay_sealed(&statuses, args.all, mark.marked);
     let are_sealed = !args.all || are_all_members_sealed(&statuses).await;
-    Ok(if stay_sealed && are_sealed { code } else { EXIT_NODE_FAILED })
+    if stay_sealed && are_sealed {
+        return Ok(code);
+    }
+    for (node, error) in failures {
+        let cause = printable(&error.to_string());
+        eprintln!("{} did not commit the cluster's mark: {cause}", node.address());
+    }
+    Ok(EXIT_NODE_FAILED)
 }
 
 /// Commits the mark that keeps the whole cluster sealed. Sends the request to all nodes at once, so
-/// that a dead node causes no delay.
-async fn commit_cluster_seal_mark(nodes: &[Node]) -> MarkClusterSealedResponse {
+/// that a dead node causes no delay. If none commits it, returns their errors.
+///
+/// The nodes can be sealed one by one only afterwards, because a sealed node commits nothing.
+async fn commit_cluster_seal_mark(
+    nodes: &[Node],
+) -> Result<MarkClusterSealedResponse, Vec<(&Node, Error)>> {
     let request = MarkClusterSealedRequest { seal_nodes: true };
-    let mark = async |node: &Node| {
-        let members = node.with_timeout(MARKING_TIMEOUT).status().await?.members;
-        let longest_us = members.iter().map(|member| member.round_trip_us).max().unwrap_or(0);
-        let round_trip = Duration::from_micros(longest_us).min(ROUND_TRIP_MAX);
-        let timeout = MARKING_TIMEOUT + MARKING_ROUND_TRIPS * round_trip;
-        node.with_timeout(timeout).mark_cluster_sealed(request).await
-    };
-    let mut responses: FuturesUnordered<_> = nodes.iter().map(mark).collect();
-    while let Some(response) = responses.next().await {
-        if let Ok(mark @ MarkClusterSealedResponse { marked: true, .. }) = response {
-            return mark;
+    let mut responses: FuturesUnordered<_> = nodes
+        .iter()
+        .map(|node| async move { (node, node.mark_cluster_sealed(request).await) })
+        .collect();
+    let mut failures = Vec::new();
+    while let Some((node, response)) = responses.next().await {
+        match response {
+            Ok(mark) => return Ok(mark),
+            Err(error) => failures.push((node, error)),
         }
     }
-    MarkClusterSealedResponse::default()
+    Err(failures)
 }
 
 /// Seals one node, and returns its seal status afterwards. A node that is already sealed counts as
@@ -157,7 +161,7 @@ fn check_nodes_stay_sealed(statuses: &[NodeSealResult<'_>], all: bool, is_marked
     }
     if lacks_mark {
         eprintln!(
-            "The cluster's mark could not be committed: that needs a majority with an unsealed node. Nodes that were \
+            "The cluster's mark could not be committed. Nodes that were \
              not reached, and new ones, can still unseal themselves: stop them, or switch their unsealers off."
         );
     }

@@ -3,8 +3,6 @@
 
 mod remove;
 
-use std::time::Duration;
-
 use clap::{Args, Subcommand};
 use futures::future::join_all;
 use serde_json::json;
@@ -24,8 +22,6 @@ use crate::{
 
 /// The exit code if a node could not be queried, or an unsealer fails on it.
 const EXIT_NODE_FAILED: u8 = 1;
-/// How long `maintenance close` waits for a node to list its ceremonies.
-const LOOK_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Subcommand)]
 pub(crate) enum UnsealerCommand {
@@ -174,8 +170,7 @@ pub(crate) async fn run_maintenance_command(
 /// the node that began the ceremony knows of it.
 async fn warn_of_waiting_window(session: &CommandSession) {
     let nodes = session.client.nodes();
-    let calls =
-        nodes.iter().map(async |node| node.with_timeout(LOOK_UP_TIMEOUT).seal_status().await);
+    let calls = nodes.iter().map(strongroom_client::Node::seal_status);
     for (node, status) in nodes.iter().zip(join_all(calls).await) {
         match status {
             Ok(status) if status.ceremonies.iter().any(|it| it.kind == "maintenance") => eprintln!(

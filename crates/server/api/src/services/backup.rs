@@ -119,7 +119,7 @@ impl BackupService {
             })
             .await?;
         }
-        backup::confirm_backup(&self.core, &request).await?;
+        backup::confirm_backup(&self.core, &request, caller.deadline().0).await?;
         Ok(v1::ConfirmBackupResponse {})
     }
 
@@ -222,7 +222,8 @@ impl BackupService {
                 Some(problem.map_err(|error| errors::internal(&*error))?.unwrap_or_default());
         }
         if let Some(scheduled) = scheduled.filter(|_| request.list_backups) {
-            match backup::list_stored_backups(&self.core, scheduled).await {
+            let timeout = caller.deadline().half_of_time_left();
+            match backup::list_stored_backups(&self.core, scheduled, timeout).await {
                 Ok(stored) => shown.stored = stored,
                 Err(problem) => shown.listing_problem = problem,
             }

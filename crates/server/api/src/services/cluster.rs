@@ -194,8 +194,9 @@ impl ClusterService {
     ) -> Result<v1::RemoveMemberResponse, HandlerError> {
         let v1::RemoveMemberRequest { node_id, accept_loss_of_quorum } = request;
         let node = parse_node_id("node_id", node_id)?;
+        let timeout = caller.deadline().half_of_time_left();
         if !accept_loss_of_quorum
-            && let Some(risk) = members::risk_of_removal(&self.core, node).await
+            && let Some(risk) = members::risk_of_removal(&self.core, node, timeout).await
         {
             return Err(errors::precondition(Reason::QuorumAtRisk, risk).into());
         }

@@ -284,8 +284,9 @@ impl SealService {
 
     /// Waits until the secrets that sealing removed have been wiped. Fails if a call still holds
     /// them.
-    async fn require_wiped(&self) -> Result<(), Status> {
-        if unseal::wait_until_wiped(&self.core).await {
+    async fn require_wiped(&self, caller: &UnverifiedCaller) -> Result<(), Status> {
+        let time_left = caller.deadline().0.saturating_duration_since(Instant::now());
+        if unseal::wait_until_wiped(&self.core, time_left).await {
             return Ok(());
         }
         Err(errors::precondition(
@@ -424,7 +425,7 @@ impl SealService {
             tracing::warn!(
                 "sealed again before this node served; the shares entered so far are forgotten"
             );
-            self.require_wiped().await?;
+            self.require_wiped(&caller).await?;
         }
         let status = Some(seal_status(&self.core));
         Ok(v1::ResetUnsealResponse { status })
@@ -441,12 +442,12 @@ impl SealService {
         // Drop the caller's token, which must be wiped with the other secrets.
         let mut caller = caller;
         caller.credentials = None;
-        let (sealed, stored) = marks::seal_node(&self.core).await;
+        let (sealed, stored) = marks::seal_node(&self.core, caller.deadline()).await;
         if sealed {
             // Record this before waiting for the wipe, because the caller may give up meanwhile.
             self.core.seal.ceremony.record_sealed(&self.core, &caller, Operation::Seal, &[]).await;
         }
-        self.require_wiped().await?;
+        self.require_wiped(&caller).await?;
         if sealed {
             tracing::warn!("sealed; all secrets are wiped from this node's memory");
         }

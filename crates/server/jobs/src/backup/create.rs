@@ -29,7 +29,7 @@ use super::{erased, seal_epoch_of_last_rekey};
 
 /// Number of chunks buffered for the reader of the stream.
 const BUFFERED_CHUNKS: usize = 4;
-/// How long a lagging node may take to catch up before its state is backed up.
+/// How long a node tries to catch up before its state is backed up, unless a leader keeps sending to it.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Sends the chunks of a new backup, or an error, to the response stream of `CreateBackup`.
@@ -87,11 +87,15 @@ pub fn create_backup(
 ///
 /// Fails if this can't be committed, or if the backup can't be one of this cluster's current
 /// history.
-pub async fn confirm_backup(core: &NodeCore, backup: &ConfirmBackupRequest) -> Result<(), Status> {
+pub async fn confirm_backup(
+    core: &NodeCore,
+    backup: &ConfirmBackupRequest,
+    deadline: Instant,
+) -> Result<(), Status> {
     let is_named = !backup.history_id.is_empty() || backup.index != 0;
     if is_named {
         // In another history, the same seal epoch can have other shares.
-        require_backup_in_current_history(core, backup).await?;
+        require_backup_in_current_history(core, backup, deadline).await?;
     }
     let epoch = SealEpoch(backup.seal_epoch);
     if seal_epoch_of_last_rekey(core) == Some(epoch) {
@@ -109,14 +113,11 @@ pub async fn confirm_backup(core: &NodeCore, backup: &ConfirmBackupRequest) -> R
 async fn require_backup_in_current_history(
     core: &NodeCore,
     backup: &ConfirmBackupRequest,
+    deadline: Instant,
 ) -> Result<(), Status> {
     let serving = core.lifecycle.serving_cluster().map(|cluster| cluster.history);
     let history = serving.map_err(|phase| errors::sealed(phase.name()))?;
-    core.replica
-        .reads
-        .wait(Instant::now() + CATCH_UP_TIMEOUT)
-        .await
-        .map_err(|_| errors::no_quorum())?;
+    core.replica.reads.wait(deadline).await.map_err(|_| errors::no_quorum())?;
     if backup.history_id != history.to_string() || backup.index > core.cluster.raft.applied().0 {
         return Err(errors::invalid_argument(
             "index",
@@ -156,7 +157,7 @@ async fn take_snapshot(
     {
         return Ok((older, ErasureExtent::NOTHING));
     }
-    let caught_up = core.replica.reads.wait(Instant::now() + CATCH_UP_TIMEOUT).await.is_ok();
+    let caught_up = catch_up(core, complete).await;
     if complete && !caught_up {
         return Err(errors::no_quorum());
     }
@@ -165,6 +166,22 @@ async fn take_snapshot(
     core.cluster.raft.snapshot_now().await.map_err(|error| failed(error.to_string()))?;
     let newest = core.replica.state.newest_snapshot().map(|newest| (newest, erased));
     newest.ok_or_else(|| failed("the snapshot was removed before it was read".to_owned()))
+}
+
+/// Returns whether this node has come to apply everything that was acknowledged before the call.
+///
+/// A stream has no deadline. So for a `complete` backup, a node that is only slow gets the longest time
+/// that any caller waits, while one without a leader reports that early.
+async fn catch_up(core: &NodeCore, complete: bool) -> bool {
+    let end = Instant::now() + Duration::from_millis(strongroom_base::limits::DEADLINE_MAX_MS);
+    while core.replica.reads.wait(Instant::now() + CATCH_UP_TIMEOUT).await.is_err() {
+        let silence = core.cluster.raft.status().since_leader_heard;
+        let has_leader = silence.is_some_and(|silence| silence < CATCH_UP_TIMEOUT / 5);
+        if !complete || !has_leader || Instant::now() >= end {
+            return false;
+        }
+    }
+    true
 }
 
 /// Verifies a snapshot of the state, and sends it in chunks as a backup file, which is signed if

@@ -109,9 +109,8 @@ pub fn sample_backup_schedule(core: &NodeCore) -> Option<BackupSample> {
 pub async fn list_stored_backups(
     core: &NodeCore,
     scheduled: ScheduledBackups,
+    timeout: Duration,
 ) -> Result<Vec<strongroom_wire::v1::StoredBackup>, String> {
-    /// The timeout is short because a user is waiting for the response.
-    const LIST_TIMEOUT: Duration = Duration::from_secs(3);
     /// The maximum number of backups that a schedule can keep.
     const LISTED_MAX: usize = 1_000;
     let row = &scheduled.schedule;
@@ -119,7 +118,7 @@ pub async fn list_stored_backups(
         allowed_location::open_backup_location(&core.config, &row.destination, row.store.as_ref());
     let archive = archive.map_err(|error| ScheduledBackupError::from(error).to_string())?;
     drop(scheduled);
-    let entries = tokio::time::timeout(LIST_TIMEOUT, archive.entries()).await;
+    let entries = tokio::time::timeout(timeout, archive.entries()).await;
     let entries = entries.map_err(|_| "the destination does not respond".to_owned())?;
     let mut entries = entries.map_err(|error| error.to_string())?;
     entries.retain(|entry| retention::is_automatic_backup_name(&entry.name));

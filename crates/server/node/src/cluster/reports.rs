@@ -31,7 +31,7 @@ use crate::{
 /// The interval between two requests for a member's report.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long to wait for a report. On a new connection it takes three round trips.
-const TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A report older than this is stale.
 pub const REPORT_AGE_MAX: Duration = Duration::from_secs(3);
 
@@ -190,7 +190,7 @@ impl MemberReports {
             Some(peer::LeaderHandover { term: term.0, reason: reason.to_owned() });
         for client in peers.nodes().into_iter().flat_map(|node| peers::node_client(peers, node)) {
             let reports = Arc::clone(self);
-            tokio::spawn(async move { reports.send_report_request(client).await });
+            tokio::spawn(async move { reports.send_report_request(client, REPORT_TIMEOUT).await });
         }
     }
 
@@ -289,9 +289,19 @@ impl MemberReports {
         peers: &PeerPool,
         node: NodeId,
     ) -> Result<MemberReport, tonic::Status> {
+        self.fetch_report_within(peers, node, REPORT_TIMEOUT).await
+    }
+
+    /// Like `fetch_report`, for a caller who may have more time than a regular poll.
+    pub(crate) async fn fetch_report_within(
+        &self,
+        peers: &PeerPool,
+        node: NodeId,
+        timeout: Duration,
+    ) -> Result<MemberReport, tonic::Status> {
         let sent = self.clock.now();
         let began = Instant::now();
-        let response = self.send_report_request(peers::node_client(peers, node)?).await;
+        let response = self.send_report_request(peers::node_client(peers, node)?, timeout).await;
         self.record_poll_result(node, response.as_ref().err());
         if let Err(status) = &response
             && status.code() == tonic::Code::PermissionDenied
@@ -346,10 +356,11 @@ impl MemberReports {
     async fn send_report_request(
         &self,
         mut client: NodeClient<PeerChannel>,
+        timeout: Duration,
     ) -> Result<peer::ReportResponse, tonic::Status> {
         let mut request = tonic::Request::new(self.own_request.read().clone());
-        request.set_timeout(TIMEOUT);
-        let response = tokio::time::timeout(TIMEOUT, client.report(request)).await;
+        request.set_timeout(timeout);
+        let response = tokio::time::timeout(timeout, client.report(request)).await;
         let response =
             response.map_err(|_| tonic::Status::deadline_exceeded("no report in time"))?;
         Ok(response?.into_inner())
@@ -358,7 +369,7 @@ impl MemberReports {
     /// Whether `node` responds at exactly this address.
     pub(crate) async fn responds_at(&self, peers: &PeerPool, node: NodeId, address: &str) -> bool {
         let Some(channel) = peers.channel_only_at(node, address) else { return false };
-        self.send_report_request(NodeClient::new(channel)).await.is_ok()
+        self.send_report_request(NodeClient::new(channel), REPORT_TIMEOUT).await.is_ok()
     }
 
     /// Asks whichever node is at `address` for the members' addresses, and adds the unknown ones to
@@ -370,7 +381,7 @@ impl MemberReports {
     ) -> Result<(), tonic::Status> {
         let channel = peers.channel_to_any_node_at(address);
         let channel = channel.ok_or_else(|| tonic::Status::invalid_argument("not host:port"))?;
-        let response = self.send_report_request(NodeClient::new(channel)).await?;
+        let response = self.send_report_request(NodeClient::new(channel), REPORT_TIMEOUT).await?;
         response.members.iter().for_each(|reported| learn_address(peers, reported));
         Ok(())
     }

@@ -34,6 +34,14 @@ const BEARER_PREFIX: &str = "Bearer ";
 #[derive(Clone, Copy, Debug)]
 pub struct Deadline(pub Instant);
 
+impl Deadline {
+    /// Returns how long a step may wait if another must follow it: half of the remaining time.
+    #[must_use]
+    pub fn half_of_time_left(self) -> std::time::Duration {
+        self.0.saturating_duration_since(Instant::now()) / 2
+    }
+}
+
 /// What the middleware knows about a gRPC call before its service sees it. It is stored in the
 /// request's extensions.
 #[derive(Clone, Copy, Debug)]

@@ -75,11 +75,24 @@ pub async fn commit(
 }
 
 /// Like `commit`, optionally on behalf of a caller that has no principal. The audit record then
-/// contains the caller's certificate and address.
+/// contains the caller's certificate and address. Waits longer if the caller's deadline is later.
 pub(crate) async fn commit_for(
     core: &NodeCore,
     secrets: std::sync::Arc<Secrets>,
     caller: Option<&UnverifiedCaller>,
+    decide: impl FnOnce(&DecisionContext<'_>) -> Result<Option<Decision>, ReadError>,
+) -> Result<Option<TransactionVerdict>, InternalTransactionError> {
+    let usual = Instant::now() + COMMIT_TIMEOUT;
+    let deadline = caller.map_or(usual, |caller| caller.deadline().0.max(usual));
+    commit_until(core, secrets, caller, deadline, decide).await
+}
+
+/// Like `commit_for`, but waits for the verdict until `deadline`.
+pub(crate) async fn commit_until(
+    core: &NodeCore,
+    secrets: std::sync::Arc<Secrets>,
+    caller: Option<&UnverifiedCaller>,
+    deadline: Instant,
     decide: impl FnOnce(&DecisionContext<'_>) -> Result<Option<Decision>, ReadError>,
 ) -> Result<Option<TransactionVerdict>, InternalTransactionError> {
     let encoded = decide_on(core, &secrets, |ctx| -> Result<_, InternalTransactionError> {
@@ -90,7 +103,7 @@ pub(crate) async fn commit_for(
     let Some((model::EncodedTransaction { transaction, guards }, outcome)) = encoded? else {
         return Ok(None);
     };
-    let attempt = CommitAttempt { transaction, guards, deadline: Instant::now() + COMMIT_TIMEOUT };
+    let attempt = CommitAttempt { transaction, guards, deadline };
     let commit_outcome = core.commit.ledger.commit(attempt).await;
     core.commit.journal.record_outcome(outcome, &commit_outcome);
     match commit_outcome {

@@ -37,8 +37,9 @@ use crate::{
 
 /// The timeout of one call to the leader, after which the batch is resent.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// The timeout of one confirmation of a read.
-const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
+/// The timeout of one confirmation of a read: the longest that any caller waits. Starting again would
+/// not help a slow node, and a new leader or a broken connection ends a confirmation earlier.
+const CONFIRM_TIMEOUT: Duration = Duration::from_millis(strongroom_base::limits::DEADLINE_MAX_MS);
 /// How often to check whether a caller still waits.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The first and the longest pause before a batch is resent.

@@ -13,6 +13,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use futures::{StreamExt as _, stream::FuturesUnordered};
 use strongroom_base::NodeId;
 use strongroom_model::DesiredMemberList;
 use strongroom_raft::{
@@ -24,7 +25,7 @@ use crate::{
     cluster::{
         ClusterParts,
         member_list::{desired_members, voters},
-        reports::MemberReport,
+        reports::{MemberReport, REPORT_TIMEOUT},
     },
     core::NodeCore,
     monitoring::warnings::Kind,
@@ -47,8 +48,9 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 const REPEAT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Returns why removing `node` would cost the cluster its quorum or its last unsealed node, or
-/// `None` if that is safe. Contacts the other members to find out.
-pub async fn risk_of_removal(core: &NodeCore, node: NodeId) -> Option<String> {
+/// `None` if that is safe. Contacts the other members to find out, and gives them `timeout` to
+/// respond.
+pub async fn risk_of_removal(core: &NodeCore, node: NodeId, timeout: Duration) -> Option<String> {
     let desired = desired_members(core).ok()?.members;
     let voters = voters(&core.cluster);
     // Removing a member that has no vote yet is always safe.
@@ -63,7 +65,7 @@ pub async fn risk_of_removal(core: &NodeCore, node: NodeId) -> Option<String> {
                 .to_owned(),
         );
     }
-    let phases = fetch_phases(core, &others).await;
+    let phases = fetch_phases(core, &others, timeout).await;
     if phases.len() < others.len() / 2 + 1 {
         return Some(format!(
             "of the {} members that would remain, only {} can be reached: the cluster would answer \
@@ -72,27 +74,40 @@ pub async fn risk_of_removal(core: &NodeCore, node: NodeId) -> Option<String> {
             phases.len()
         ));
     }
-    let was_unsealed = fetch_member_phase(core, node).await == Some(NodePhase::Unsealed);
-    (was_unsealed && !phases.contains(&NodePhase::Unsealed)).then(|| {
+    if phases.contains(&NodePhase::Unsealed) {
+        return None;
+    }
+    // The leaving node may well be dead, so it gets no more time than usual.
+    let phase = fetch_member_phase(core, node, REPORT_TIMEOUT).await;
+    (phase == Some(NodePhase::Unsealed)).then(|| {
         "every other member is sealed: the cluster would answer nothing. Unseal one of them first"
             .to_owned()
     })
 }
 
-/// Returns the seal states of those of `nodes` that respond now.
-async fn fetch_phases(core: &NodeCore, nodes: &[NodeId]) -> Vec<NodePhase> {
-    let requests = nodes.iter().map(|node| fetch_member_phase(core, *node));
-    futures::future::join_all(requests).await.into_iter().flatten().collect()
+/// Returns the seal states of those of `nodes` that respond within `timeout`. Waits for no others once
+/// a majority has responded, including an unsealed node.
+async fn fetch_phases(core: &NodeCore, nodes: &[NodeId], timeout: Duration) -> Vec<NodePhase> {
+    let mut responses: FuturesUnordered<_> =
+        nodes.iter().map(|node| fetch_member_phase(core, *node, timeout)).collect();
+    let mut phases = Vec::new();
+    while let Some(response) = responses.next().await {
+        phases.extend(response);
+        if phases.len() > nodes.len() / 2 && phases.contains(&NodePhase::Unsealed) {
+            break;
+        }
+    }
+    phases
 }
 
 /// Returns the current seal state of a member, or `None` if it does not respond.
-async fn fetch_member_phase(core: &NodeCore, node: NodeId) -> Option<NodePhase> {
+async fn fetch_member_phase(core: &NodeCore, node: NodeId, timeout: Duration) -> Option<NodePhase> {
     if node == core.node {
         return Some(core.lifecycle.phase());
     }
     core.cluster
         .reports
-        .fetch_report(&core.cluster.peers, node)
+        .fetch_report_within(&core.cluster.peers, node, timeout)
         .await
         .ok()
         .map(|report| report.phase)
@@ -171,7 +186,7 @@ impl MembershipReconciler {
                 // undone. Ask them again, because their last reports may be two seconds old.
                 if let MembershipStep::SetVoters(voters) = &step {
                     let voters: Vec<NodeId> = voters.iter().copied().collect();
-                    let responding = fetch_phases(core, &voters).await.len();
+                    let responding = fetch_phases(core, &voters, REPORT_TIMEOUT).await.len();
                     if responding <= voters.len() / 2 && !desired.without_majority {
                         self.report_obstacle(
                             core,

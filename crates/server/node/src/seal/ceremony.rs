@@ -152,8 +152,11 @@ impl CeremonyRecorder {
             let step = |ctx: &model::DecisionContext<'_>| {
                 Ok(Some(model::record_step_while_unsealed(ctx, operation, facts)))
             };
+            // Leave time to store the step instead.
+            let deadline = Instant::now() + caller.deadline().half_of_time_left();
             if let Ok(Some(TransactionVerdict::Admitted)) =
-                internal_transactions::commit_for(core, secrets, Some(caller), step).await
+                internal_transactions::commit_until(core, secrets, Some(caller), deadline, step)
+                    .await
             {
                 return;
             }

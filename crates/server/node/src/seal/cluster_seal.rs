@@ -21,9 +21,9 @@ pub async fn run(core: Arc<NodeCore>) {
     loop {
         core.lifecycle.cluster_seals.node_sealed.notified().await;
         // `store` logs its own failure, and the cluster's mark is in force without the node's.
-        drop(marks::store_seal_mark(&core).await);
+        drop(marks::store_seal_mark(&core, marks::STORE_TIMEOUT).await);
         core.seal.ceremony.record(&core, Operation::Seal, None, &[]).await;
-        if unseal::wait_until_wiped(&core).await {
+        if unseal::wait_until_wiped(&core, unseal::WIPE_TIMEOUT).await {
             tracing::warn!("the cluster was sealed; all secrets are wiped from this node's memory");
         }
     }

@@ -9,7 +9,10 @@ use tokio::sync::Mutex;
 use tonic::Status;
 
 use crate::{
-    commit::{caller::UnverifiedCaller, errors},
+    commit::{
+        caller::{Deadline, UnverifiedCaller},
+        errors,
+    },
     core::NodeCore,
     seal::{custody, unseal},
     secrets::records,
@@ -17,8 +20,8 @@ use crate::{
 
 /// The name of the empty file in the data directory that is the node's seal mark.
 const MARK_FILE: &str = "sealed";
-/// How long to wait for the mark to be stored, because the disk may hang.
-const STORE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long to wait for the mark to be stored if no caller sets a deadline. The disk may hang.
+pub(super) const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Whether the data directory has a seal mark. Returns true if that can't be determined.
 pub(crate) fn has_seal_mark(data_dir: &Path) -> bool {
@@ -26,7 +29,7 @@ pub(crate) fn has_seal_mark(data_dir: &Path) -> bool {
 }
 
 /// Creates or deletes the mark's file durably, so that it matches the mark in memory.
-pub(super) async fn store_seal_mark(core: &NodeCore) -> io::Result<()> {
+pub(super) async fn store_seal_mark(core: &NodeCore, timeout: Duration) -> io::Result<()> {
     static WRITE_LOCK: Mutex<()> = Mutex::const_new(());
     let stored = async {
         let (write_guard, folder) = (WRITE_LOCK.lock().await, core.config.data_dir.clone());
@@ -44,9 +47,8 @@ pub(super) async fn store_seal_mark(core: &NodeCore) -> io::Result<()> {
         };
         tokio::task::spawn_blocking(write).await?
     };
-    let stored = tokio::time::timeout(STORE_TIMEOUT, stored)
-        .await
-        .unwrap_or_else(|elapsed| Err(elapsed.into()));
+    let stored =
+        tokio::time::timeout(timeout, stored).await.unwrap_or_else(|elapsed| Err(elapsed.into()));
     stored.inspect_err(
         |error| tracing::error!(%error, "can't store whether this node was sealed on purpose"),
     )
@@ -56,10 +58,11 @@ pub(super) async fn store_seal_mark(core: &NodeCore) -> io::Result<()> {
 ///
 /// Returns whether it had secrets, and an error if the mark could not be stored although the node
 /// might unseal itself.
-pub async fn seal_node(core: &NodeCore) -> (bool, Result<(), Status>) {
+pub async fn seal_node(core: &NodeCore, deadline: Deadline) -> (bool, Result<(), Status>) {
     core.lifecycle.mark_sealed_on_purpose();
     let sealed = unseal::seal(core);
-    let stored = store_seal_mark(core).await.or_else(|error| {
+    let timeout = deadline.half_of_time_left().max(STORE_TIMEOUT);
+    let stored = store_seal_mark(core, timeout).await.or_else(|error| {
         if !is_seal_mark_needed(core) {
             return Ok(());
         }

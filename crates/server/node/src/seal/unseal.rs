@@ -35,8 +35,8 @@ use crate::{
 
 /// The pause between two attempts to complete an unsealing.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
-/// How long a seal waits for requests that still use the secrets.
-const WIPE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a seal waits for requests that still use the secrets, if no caller sets a deadline.
+pub const WIPE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout of one attempt to catch up, or to commit the audit record.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -88,7 +88,7 @@ pub(crate) async fn complete_unseal(core: Arc<NodeCore>) {
         return;
     };
     // If shares have lifted this node's mark, delete its file.
-    drop(marks::store_seal_mark(&core).await);
+    drop(marks::store_seal_mark(&core, marks::STORE_TIMEOUT).await);
     tokio::select! {
         () = complete_unseal_with_retry(&core, generation) => {}
         _ = phases.wait_for(|phase| !phase.has_secrets()) => {
@@ -303,12 +303,12 @@ pub fn clean_up_after_seal(core: &NodeCore) {
     }
 }
 
-/// Waits, for a limited time, until all tasks have dropped the secrets of a sealed node. Returns
+/// Waits, for at most `timeout`, until all tasks have dropped the secrets of a sealed node. Returns
 /// whether all of them are wiped.
-pub async fn wait_until_wiped(core: &NodeCore) -> bool {
-    let wiped = core.lifecycle.wait_until_wiped(WIPE_TIMEOUT).await;
+pub async fn wait_until_wiped(core: &NodeCore, timeout: Duration) -> bool {
+    let wiped = core.lifecycle.wait_until_wiped(timeout).await;
     if !wiped {
-        tracing::error!(patience = ?WIPE_TIMEOUT, "calls in progress still hold secrets after sealing");
+        tracing::error!(patience = ?timeout, "calls in progress still hold secrets after sealing");
     }
     // A row that was read just before the seal may have been cached after it.
     core.replica.rows.clear();

@@ -13,7 +13,7 @@ use crate::{connect::CommandSession, progress::with_spinner};
 
 /// The timeout of one restore request. It is long because the last request forms the cluster.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long requests to an unresponsive node are retried.
+/// How long requests to an unresponsive node are retried, unless `--timeout` is longer.
 const RETRY_PERIOD: Duration = Duration::from_secs(30);
 /// The pause before a failed request of a restore's upload is sent again.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
@@ -26,6 +26,8 @@ pub(super) struct RestoreUpload {
     restore_id: [u8; 16],
     /// Whether the node may restore a backup that has no signature.
     allow_unsigned: bool,
+    /// How long requests to an unresponsive node are retried.
+    retry_period: Duration,
     /// The number of bytes that the node has received.
     pub(super) offset: u64,
 }
@@ -39,7 +41,8 @@ impl RestoreUpload {
         let node =
             with_spinner(session.output, "asking the nodes", lowest_responding_node(session))
                 .await?;
-        Ok(Self { node, restore_id: random_restore_id()?, allow_unsigned, offset: 0 })
+        let retry_period = RETRY_PERIOD.max(session.settings.timeout);
+        Ok(Self { node, restore_id: random_restore_id()?, allow_unsigned, retry_period, offset: 0 })
     }
 
     /// Sends the next bytes, retrying after transient errors.
@@ -55,7 +58,7 @@ impl RestoreUpload {
             allow_unsigned: self.allow_unsigned,
             replay,
         };
-        let mut deadline = Instant::now() + RETRY_PERIOD;
+        let mut deadline = Instant::now() + self.retry_period;
         loop {
             match self.node.restore_backup(request.clone()).await {
                 Ok(response) => {
@@ -67,7 +70,7 @@ impl RestoreUpload {
                     if error.kind() == ErrorKind::Deadline
                         && self.node.seal_status().await.is_ok() =>
                 {
-                    deadline = Instant::now() + RETRY_PERIOD;
+                    deadline = Instant::now() + self.retry_period;
                 }
                 Err(error) if is_transient(&error) && Instant::now() < deadline => {}
                 Err(error) => return Err(error.into()),

@@ -332,6 +332,6 @@ fn start_service(config: &Table) -> anyhow::Result<()> {
     if monitor.ip().is_unspecified() {
         monitor.set_ip(Ipv4Addr::LOCALHOST.into());
     }
-    health::wait_for_yes(monitor, ("livez", "running"), START_TIME)
+    health::wait_for_yes(monitor, ("livez", "running"), START_TIME, START_TIME)
         .context("the node does not start: see `journalctl --unit strongroom`")
 }

@@ -11,7 +11,10 @@ use strongroom_raft::{MemberStatus, RaftStatus};
 
 use super::{SILENCE_MAX, risk_of_removal};
 use crate::{
-    cluster::member_list::{desired_members, voters},
+    cluster::{
+        member_list::{desired_members, voters},
+        reports::REPORT_TIMEOUT,
+    },
     commit::internal_transactions,
     core::NodeCore,
     monitoring::warnings::Kind,
@@ -57,7 +60,7 @@ impl DeadMemberRemover {
             return;
         }
         self.last_attempt = Some(Instant::now());
-        if let Some(risk) = risk_of_removal(core, node).await {
+        if let Some(risk) = risk_of_removal(core, node, REPORT_TIMEOUT).await {
             tracing::warn!(%node, risk, "a dead member is not removed");
             return;
         }

@@ -38,11 +38,9 @@ use crate::{
 
 /// The associated data that marks a transfer as one of a root key.
 const TRANSFER_LABEL: &[u8] = b"root key";
-/// How long another member may take to accept the new root key.
-///
-/// It is shorter than the time for which the member's last report stays fresh. So a member that
-/// hangs still counts as unsealed, and the rekey waits for it.
-const TRANSFER_TIMEOUT: Duration = Duration::from_millis(1500);
+/// How long a member that is not known to be unsealed may take to accept the new root key. It is
+/// probably down, and must not hold up the rekey.
+const DOUBTFUL_MEMBER_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Sends the new root key to the other unsealed members, and commits it. If that fails, any new
 /// share can be entered again.
@@ -74,7 +72,8 @@ pub(super) async fn put_in_force(
         }
         let secrets =
             core.lifecycle.serving_secrets().map_err(|phase| errors::sealed(phase.name()))?;
-        send_root_key_to_members(core, &secrets, rekey, &receivers.members).await?;
+        let timeout = caller.deadline().half_of_time_left();
+        send_root_key_to_members(core, &secrets, rekey, &receivers.members, timeout).await?;
         core.seal.rekeying.mark_proposed(receivers.parameters.id)?;
         core.lifecycle.expect_root(rekey.config().seal_epoch(), rekey.root().duplicate());
         match commit_new_root_key(
@@ -82,6 +81,7 @@ pub(super) async fn put_in_force(
             secrets,
             &records,
             (rekey, custody_after(&records, receivers, &unsealer_records)),
+            deadline,
         )
         .await
         {
@@ -128,6 +128,7 @@ async fn commit_new_root_key(
     secrets: Arc<Secrets>,
     current: &records::PlainRecords,
     (rekey, custody): (&Rekey, Custody),
+    deadline: std::time::Instant,
 ) -> Result<Option<TransactionVerdict>, InternalTransactionError> {
     let (config, scheme) = (rekey.config(), rekey.config().scheme());
     let mut next = SealConfig {
@@ -150,8 +151,7 @@ async fn commit_new_root_key(
             }
         }
     };
-    let committed = internal_transactions::commit(core, secrets, decide);
-    committed.await
+    internal_transactions::commit_until(core, secrets, None, deadline, decide).await
 }
 
 /// Sends the new root key to those of `members` that are unsealed. A member that lacks it seals
@@ -161,6 +161,7 @@ async fn send_root_key_to_members(
     secrets: &Secrets,
     rekey: &Rekey,
     members: &[NodeId],
+    timeout: Duration,
 ) -> Result<(), Status> {
     let (cluster, epoch) = (rekey.config().cluster(), rekey.config().seal_epoch());
     let unsealed = secrets.expose(&core.seal.root_key_access);
@@ -170,18 +171,20 @@ async fn send_root_key_to_members(
         let nonces = Nonces::generate(&mut OsEntropy);
         let wrapped = wrap_root_key_for_handover(key, nonces, cluster, epoch, rekey.root());
         let peers = core.cluster.peers.clone();
+        // Decide this now, because the report of a member that hangs gets stale during the wait.
+        let was_unsealed = is_reported_unsealed(&core.cluster, node);
+        let timeout = if was_unsealed { timeout } else { timeout.min(DOUBTFUL_MEMBER_TIMEOUT) };
         calls.spawn(async move {
-            let response = tokio::time::timeout(
-                TRANSFER_TIMEOUT,
-                send_root_key(&peers, node, epoch, &wrapped),
-            )
-            .await;
-            (node, response.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer"))))
+            let sent = send_root_key(&peers, node, epoch, &wrapped);
+            let response = tokio::time::timeout(timeout, sent).await;
+            let response = response.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer")));
+            (node, was_unsealed, response)
         });
     }
     while let Some(response) = calls.join_next().await {
-        if let Ok((node, Err(status))) = response {
-            require_sealed(&core.cluster, node, &status)?;
+        if let Ok((node, was_unsealed, Err(status))) = response {
+            let is_unsealed = was_unsealed || is_reported_unsealed(&core.cluster, node);
+            require_sealed(node, is_unsealed, &status)?;
         }
     }
     Ok(())
@@ -207,13 +210,18 @@ async fn send_root_key(
     Ok(())
 }
 
+/// Whether a recent report of a member says that it has the root key.
+fn is_reported_unsealed(cluster: &ClusterParts, node: NodeId) -> bool {
+    cluster
+        .reports
+        .latest(node)
+        .is_some_and(|report| report.is_fresh() && report.phase.has_secrets())
+}
+
 /// Requires that a member which did not accept the root key is sealed or down, and so does not need
 /// it.
-fn require_sealed(cluster: &ClusterParts, node: NodeId, status: &Status) -> Result<(), Status> {
-    let report = cluster.reports.latest(node).filter(|report| report.is_fresh());
-    let is_sealed = status.code() == Code::FailedPrecondition
-        || report.is_none_or(|report| !report.phase.has_secrets());
-    if is_sealed {
+fn require_sealed(node: NodeId, is_reported_unsealed: bool, status: &Status) -> Result<(), Status> {
+    if status.code() == Code::FailedPrecondition || !is_reported_unsealed {
         tracing::warn!(%node, "a member is sealed or does not answer: it will need the new shares");
         return Ok(());
     }

@@ -3,8 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use strongroom_testkit::{
-    Caller, Cluster, ExplainFailure as _, FrontProcess, Node, StatusExt as _, free_address,
-    load::LoadGenerator, rounds::rounds, wait,
+    Caller, Cluster, ExplainFailure as _, FrontProcess, LinkState, Node, Status, StatusExt as _,
+    fixture::CliRunner, free_address, load::LoadGenerator, rounds::rounds, wait,
 };
 use strongroom_wire::v1::{AddMemberRequest, ListMembersRequest, Member, RemoveMemberRequest};
 
@@ -208,6 +208,63 @@ async fn a_leader_killed_at_any_step_leaves_a_change_that_is_completed() {
     }
     cluster.wait_caught_up().await.unwrap();
     cluster.require_equal_hashes().await.unwrap();
+    cluster.finish().await.unwrap();
+}
+
+/// Returns the leader and the two followers of a cluster of three.
+async fn leader_and_followers(cluster: &Cluster) -> (Arc<Node>, &Arc<Node>, &Arc<Node>) {
+    let leader = cluster.leader().await.unwrap();
+    let followers = Vec::from_iter(cluster.nodes().iter().filter(|node| node.id != leader.id));
+    (leader, followers[0], followers[1])
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removal_that_is_not_committed_seals_nobody() {
+    let cluster = Cluster::builder("interrupted-removal").serving().await.unwrap();
+    let tenant = cluster.tenant().await.unwrap();
+    let (leader, sealed, leaving) = leader_and_followers(&cluster).await;
+    sealed.seal().await.unwrap();
+    // Without the sealed node, the decision can be committed, but not the new membership.
+    cluster.set_links(sealed.id, LinkState::Cut).unwrap();
+    let request = RemoveMemberRequest { node_id: leaving.id, accept_loss_of_quorum: true };
+    cluster.administrator(&leader).cluster().remove_member(request).await.unwrap();
+    let is_stuck = |status: &Status| status.raft.last_log_index > status.raft.applied_index;
+    leader.wait_status("the leader has the new membership", PATIENCE, is_stuck).await.unwrap();
+    // Nothing must happen, so there is no state to wait for. The nodes poll twice a second.
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    assert_eq!(leaving.status().await.unwrap().seal.state, "unsealed");
+
+    leader.pause().unwrap();
+    cluster.heal().unwrap();
+    // The pause is the fault: the other two may elect a leader meanwhile.
+    tokio::time::sleep(Duration::from_secs(4)).await;
+    leader.resume().unwrap();
+    let user = leader.caller().with_token(&tenant.user);
+    let uses_a_key = || async { Ok(user.data_key(&tenant.key_id, &[]).await?) };
+    wait::until("the cluster serves", PATIENCE, uses_a_key).await.unwrap();
+    has(&cluster, &[leader.id.min(sealed.id), leader.id.max(sealed.id)]).await;
+    leaving.wait_warning("removed", true).await.unwrap();
+    leaving.wait_seal("sealed").await.unwrap();
+    cluster.finish().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removal_waits_for_a_slow_member_as_long_as_its_caller() {
+    let cluster = Cluster::builder("slow-removal").serving().await.unwrap();
+    let tenant = cluster.tenant().await.unwrap();
+    let (leader, slow, leaving) = leader_and_followers(&cluster).await;
+    let shell = CliRunner::new(&cluster, &tenant.administrator)
+        .with_env([("STRONGROOM_ADDRESS", leader.client_address().unwrap().to_string())]);
+    slow.pause().unwrap();
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            // The pause is the fault. It is longer than the timeout of a regular report.
+            std::thread::sleep(Duration::from_millis(2800));
+            slow.resume().unwrap();
+        });
+        let line = format!("cluster remove {} --timeout 30", leaving.id);
+        shell.expect_output(&line, 0, "no longer a member");
+    });
     cluster.finish().await.unwrap();
 }
 

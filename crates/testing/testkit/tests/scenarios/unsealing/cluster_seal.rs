@@ -37,6 +37,27 @@ mod extended {
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    async fn a_slow_cluster_gets_the_whole_timeout() {
+        let site = Site::new("slow-seal", &[]).await;
+        let (cluster, node) = (&site.cluster, site.cluster.node(1));
+        cluster.set_all_links(LinkState::Stalled).unwrap();
+        std::thread::scope(|scope| {
+            // These sleeps are the fault. Once the request has arrived, its node stands still for
+            // longer than the default timeout and the keep-alive of a connection.
+            scope.spawn(|| {
+                std::thread::sleep(Duration::from_secs(1));
+                node.pause().unwrap();
+                std::thread::sleep(Duration::from_secs(11));
+                node.resume().unwrap();
+                cluster.heal().unwrap();
+            });
+            site.as_administrator("seal --all --timeout 50", 0, "No member can use a key");
+        });
+        site.stay_sealed(&NODES).await;
+        site.cluster.finish().await.unwrap();
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
     async fn a_share_from_before_the_seal_does_not_count_also_on_a_node_that_lags() {
         let site = Site::new("early-share", &[]).await;
         let shares = site.cluster.init_secrets().shares;
