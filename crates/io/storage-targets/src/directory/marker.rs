@@ -20,6 +20,10 @@ const MARKER_TEXT: &[u8] =
 /// How much of a file is read to learn which cluster wrote it. A backup's header lists its files.
 const EVIDENCE_BYTES_MAX: u64 = 16 << 20;
 
+/// The nested folders that feeds create: by date, or as CloudTrail does. `#` is any digit.
+const FEED_FOLDERS: [&[&str]; 2] =
+    [&["####", "##", "##"], &["AWSLogs", "############", "CloudTrail"]];
+
 /// The cluster that writes to a directory.
 #[derive(Clone, Debug)]
 pub struct StoreOwner {
@@ -43,7 +47,10 @@ impl StoreOwner {
     }
 
     fn marker_name(&self) -> String {
-        format!(".strongroom-{}", self.cluster)
+        // Every member marks a feed's directory, perhaps in an empty mount point. That must not make
+        // it a location for backups.
+        let purpose = if self.is_feed { "feed-" } else { "" };
+        format!(".strongroom-{purpose}{}", self.cluster)
     }
 
     fn has_files_in(&self, directory: &Path) -> io::Result<bool> {
@@ -61,8 +68,7 @@ impl StoreOwner {
         let file_name = path.file_name().unwrap_or_default().to_string_lossy();
         if self.is_feed {
             // A feed's files name no cluster, and their readers may delete them. The folders stay.
-            let is_year = file_name.len() == 4 && file_name.bytes().all(|it| it.is_ascii_digit());
-            return Ok((is_year || file_name == "AWSLogs") && path.is_dir());
+            return Ok(FEED_FOLDERS.iter().any(|patterns| has_folders(path, patterns)));
         }
         if path.is_dir() {
             // The folder of an audit log has its public key, whose name begins with the cluster's.
@@ -83,6 +89,19 @@ impl StoreOwner {
         }
         Ok(verifier.preamble().is_some_and(|it| it.header.cluster == self.cluster))
     }
+}
+
+/// Returns whether `path` is a folder whose name fits the first of `patterns`, and has nested folders
+/// that fit the others.
+fn has_folders(path: &Path, patterns: &[&str]) -> bool {
+    let Some((pattern, below)) = patterns.split_first() else { return true };
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    if name.replace(|letter: char| letter.is_ascii_digit(), "#") != *pattern {
+        return false;
+    }
+    fs::read_dir(path).is_ok_and(|entries| {
+        below.is_empty() || entries.flatten().any(|entry| has_folders(&entry.path(), below))
+    })
 }
 
 impl MarkedDirectory {

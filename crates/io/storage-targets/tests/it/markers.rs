@@ -49,18 +49,22 @@ async fn an_empty_mount_point_is_down_and_gets_no_file() {
 #[tokio::test]
 async fn only_the_clusters_own_files_replace_the_marker() {
     let own_backup = backup(10);
-    let cases: [(&str, &[u8], bool, bool); 11] = [
+    let cases: [(&str, &[u8], bool, bool); 15] = [
         ("strongroom-scheduled-1.srb", &own_backup, false, true),
         ("strongroom-extra-1.srb", &own_backup, false, true),
         ("history/key", b"strongroom/c/history+1+key", false, true),
-        ("2026/12/file", b"", true, true),
-        ("AWSLogs/file", b"", true, true),
+        ("2026/12/31/file", b"", true, true),
+        ("AWSLogs/111122223333/CloudTrail/file", b"", true, true),
+        ("2026/12/file", b"", true, false),
+        ("1000/photos/01/file", b"", true, false),
+        ("AWSLogs/111122223333/vpcflowlogs/file", b"", true, false),
+        (".strongroom-feed-c", b"", false, false),
         ("strongroom-manual.srb", &own_backup, false, false),
         ("strongroom-scheduled-1.srb", b"no backup", false, false),
         ("history/key", b"strongroom/other/history+1+key", false, false),
         (".strongroom-other", b"", false, false),
         ("lost+found/file", b"", true, false),
-        ("2026/12/file", b"", false, false),
+        ("2026/12/31/file", b"", false, false),
     ];
     for (name, content, is_feed, is_store) in cases {
         let folder = tempfile::tempdir().unwrap();
@@ -68,6 +72,7 @@ async fn only_the_clusters_own_files_replace_the_marker() {
         fs::create_dir_all(file.parent().unwrap()).unwrap();
         fs::write(&file, content).unwrap();
         assert_eq!(write(&location(folder.path(), is_feed)).await.is_ok(), is_store, "{name}");
-        assert_eq!(folder.path().join(".strongroom-c").exists(), is_store, "{name}");
+        let marker = if is_feed { ".strongroom-feed-c" } else { ".strongroom-c" };
+        assert_eq!(folder.path().join(marker).exists(), is_store, "{name}");
     }
 }

@@ -88,10 +88,7 @@ pub async fn probe_before_change(
     let new_fails = async { probe_location_on_leader(core, new, time_limit).await.ok_or(()) };
     match tokio::try_join!(new_fails, current_works) {
         Err(()) => Ok(None),
-        Ok((problem, false)) => {
-            create_store_from_any_member(core, new, time_limit / 2).await;
-            Ok(Some(problem))
-        }
+        Ok((problem, false)) => Ok(Some(problem)),
         Ok((problem, true)) => Err(errors::precondition(
             if new.purpose == LocationPurpose::Archive {
                 Reason::ArchivePlaceRefused
@@ -103,22 +100,6 @@ pub async fn probe_before_change(
             ),
         )),
     }
-}
-
-/// Has the first member that can write to a directory leave the marker there. The leader can't, so
-/// it will hand over to such a member.
-async fn create_store_from_any_member(core: &NodeCore, new: ProbeTarget<'_>, time_limit: Duration) {
-    let status = core.cluster.raft.status();
-    let followers =
-        status.members.iter().map(|it| it.member.node).filter(|it| Some(*it) != status.leader);
-    let tries = async {
-        for node in followers.filter(|_| new.creates_store && new.store.is_none()) {
-            if probe_location_on(core, node, new, time_limit).await == Some(Ok(())) {
-                return;
-            }
-        }
-    };
-    drop(tokio::time::timeout(time_limit, tries).await);
 }
 
 /// Has every member leave the marker in a feed's directory, which need not be shared. A member that
@@ -248,7 +229,10 @@ async fn probe_location_locally(
     };
     let probe = async {
         let opened = opened?;
-        if creates_store {
+        // A follower can't tell its share from the empty mount point, and nobody would notice its
+        // mistake until it leads. It finds the leader's marker through the share.
+        let leads = core.cluster.raft.status().leader == Some(core.node);
+        if creates_store && (leads || purpose == LocationPurpose::Feed) {
             opened.create_store().await.map_err(|error| error.to_string())?;
         }
         // A feed's readers would pick up the test's file.

@@ -140,3 +140,28 @@ async fn a_leader_hands_over_for_the_backups_directory_but_not_for_a_restriction
     wait::until("keys can be created", PATIENCE, creates).await.unwrap();
     cluster.finish().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_follower_makes_its_empty_mount_point_the_backup_location() {
+    let folder = tempfile::tempdir().unwrap();
+    let place = folder.path().to_str().unwrap();
+    // The followers have an empty directory at this path, and the leader can't use it.
+    let builder = Cluster::builder("mount-point")
+        .set("feeds", "directory", place)
+        .set_on(1, "backup", "directory", place)
+        .set_on(2, "backup", "directory", place);
+    let cluster = builder.serving().await.unwrap();
+    let tenant = cluster.tenant().await.unwrap();
+    let shell = CliRunner::new(&cluster, &tenant.administrator);
+    make_leader(&cluster, &tenant, 3).await;
+    let set_schedule = format!("backup schedule set {place} --no-continuous");
+    shell.expect_output(&set_schedule, 0, "does not work");
+    assert_eq!(std::fs::read_dir(place).unwrap().count(), 0);
+
+    // Every member marks a feed's directory, but not for backups.
+    shell.expect_output(&format!("audit feed create siem {place}"), 0, "");
+    make_leader(&cluster, &tenant, 1).await;
+    shell.expect_output("backup schedule update --keep 40", 0, "has nothing of this cluster");
+    shell.expect_output(&set_schedule, 0, "A backup that is due begins now");
+    cluster.finish().await.unwrap();
+}
