@@ -1,7 +1,7 @@
 # An image like that of `cargo xtask dist`, but without profile-guided optimisation: docker build -t strongroom .
 # On two cores this takes about 40 minutes.
 
-FROM rust:1.100-bookworm AS build
+FROM rust:1.100-trixie AS build
 WORKDIR /source
 COPY . .
 RUN cargo xtask dist --native

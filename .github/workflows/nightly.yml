@@ -21,14 +21,14 @@ jobs:
           - simulate fuzz
           - jepsen
     steps:
-      - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
           # The tests of upgrades build the latest release.
           fetch-depth: 0
       - uses: ./.github/actions/setup
       # The dependencies that CI has built.
-      - uses: actions/cache/restore@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
+      - uses: actions/cache/restore@55cc8345863c7cc4c66a329aec7e433d2d1c52a9 # v6.1.0
         with:
           path: |
             ~/.cargo/registry
@@ -36,7 +36,7 @@ jobs:
           key: build-${{ runner.arch }}-
           restore-keys: build-${{ runner.arch }}-
       - run: sudo --preserve-env env "PATH=$PATH" cargo xtask release-check --only ${{ matrix.steps }}
-      - uses: actions/upload-artifact@b7c566a772e6b6bfb58ed0dc250532a479d7789f # v6.0.0
+      - uses: actions/upload-artifact@043fb46d1a93c77aae656e7c1c64a875d1fc6a0a # v7.0.1
         if: failure()
         with:
           name: logs-${{ strategy.job-index }}

@@ -63,20 +63,20 @@ services:
 
   prometheus:
     <<: *monitoring
-    image: ${PROMETHEUS_IMAGE:-prom/prometheus:v3.5.0}
+    image: ${PROMETHEUS_IMAGE:-prom/prometheus:v3.16.0}
     command: [--config.file=/etc/prometheus/prometheus.yml, --storage.tsdb.path=/prometheus]
     volumes: [./prometheus.yml:/etc/prometheus/prometheus.yml:ro, ../prometheus:/rules:ro, prometheus:/prometheus]
     ports: ["127.0.0.1:9090:9090"]
   alertmanager:
     <<: *monitoring
-    image: ${ALERTMANAGER_IMAGE:-prom/alertmanager:v0.28.1}
+    image: ${ALERTMANAGER_IMAGE:-prom/alertmanager:v0.35.0}
     command: [--config.file=/etc/alertmanager/alertmanager.yml, --storage.path=/alertmanager, --cluster.listen-address=]
     volumes: [./alertmanager.yml:/etc/alertmanager/alertmanager.yml:ro, alertmanager:/alertmanager]
     ports: ["127.0.0.1:9093:9093"]
   grafana:
     <<: *monitoring
     profiles: [grafana]
-    image: ${GRAFANA_IMAGE:-grafana/grafana:12.1.0}
+    image: ${GRAFANA_IMAGE:-grafana/grafana:13.2.3}
     environment: { GF_AUTH_ANONYMOUS_ENABLED: "true", GF_SECURITY_DISABLE_INITIAL_ADMIN_CREATION: "true" }
     volumes: [./grafana:/etc/grafana/provisioning:ro, ../grafana:/dashboards:ro]
     ports: ["127.0.0.1:3000:3000"]

@@ -29,9 +29,9 @@ pub(crate) const FILES: [&str; 11] = [
 ];
 
 const INSTALL_MYPY: &str = "python3 -m venv . && bin/pip install --quiet \
-    mypy==2.5.0 'boto3-stubs[kms]==1.43.119' cryptography==51.0.1";
+    mypy==2.5.0 'boto3-stubs[kms]==1.43.127' cryptography==51.0.1";
 const INSTALL_ESLINT: &str = "npm install --silent --ignore-scripts --no-audit --prefix . \
-    eslint@10 @eslint/js@10 globals@17 typescript@7 @types/node@26 @aws-sdk/client-kms@3.1197.0";
+    eslint@10 @eslint/js@10 globals@17 typescript@7 @types/node@26 @aws-sdk/client-kms@3.1205.0";
 const ESLINT_CONFIG: &str = "import js from '@eslint/js'; export default [js.configs.recommended];";
 
 /// Adds a step for each language. One whose tools can't be installed is skipped.

@@ -36,7 +36,7 @@ pub(crate) const DENY: ExternalTool =
     ExternalTool { program: "cargo-deny", version: "0.22.3", source: ToolSource::Crates };
 pub(crate) const SOPS: ExternalTool = ExternalTool {
     program: "sops",
-    version: "3.11.0",
+    version: "3.13.1",
     source: ToolSource::CondaForge(&["go-sops"]),
 };
 pub(crate) const NODE_JS: ExternalTool = ExternalTool {
@@ -63,19 +63,19 @@ pub(crate) const COSIGN: ExternalTool = ExternalTool {
 };
 pub(crate) const OPENTOFU: ExternalTool = ExternalTool {
     program: "tofu",
-    version: "1.8.0",
+    version: "1.11.5",
     source: ToolSource::CondaForge(&["opentofu", "terraform-provider-aws>=6.46"]),
 };
 pub(crate) const HELM: ExternalTool = ExternalTool {
     program: "helm",
-    version: "3.14.0",
+    version: "4.2.0",
     source: ToolSource::CondaForge(&["kubernetes-helm"]),
 };
 pub(crate) const AGE: ExternalTool =
-    ExternalTool { program: "age", version: "1.3.0", source: ToolSource::CondaForge(&["age"]) };
+    ExternalTool { program: "age", version: "1.3.1", source: ToolSource::CondaForge(&["age"]) };
 pub(crate) const COMPOSE: ExternalTool = ExternalTool {
     program: "docker-compose",
-    version: "2.20.0",
+    version: "5.5.1",
     source: ToolSource::CondaForge(&["docker-compose"]),
 };
 pub(crate) const KUBERNETES: ExternalTool = ExternalTool {
@@ -93,11 +93,11 @@ pub(crate) const KUBERNETES: ExternalTool = ExternalTool {
 };
 pub(crate) const SHELLCHECK: ExternalTool = ExternalTool {
     program: "shellcheck",
-    version: "0.9.0",
+    version: "0.11.0",
     source: ToolSource::CondaForge(&["shellcheck"]),
 };
 pub(crate) const RUFF: ExternalTool =
-    ExternalTool { program: "ruff", version: "0.12.0", source: ToolSource::CondaForge(&["ruff"]) };
+    ExternalTool { program: "ruff", version: "0.16.9", source: ToolSource::CondaForge(&["ruff"]) };
 
 pub(crate) const MDBOOK: ExternalTool = ExternalTool {
     program: "mdbook",
@@ -108,7 +108,7 @@ pub(crate) const MDBOOK_FROM_SOURCE: ExternalTool =
     ExternalTool { source: ToolSource::Crates, ..MDBOOK };
 pub(crate) const ACTIONLINT: ExternalTool = ExternalTool {
     program: "actionlint",
-    version: "1.7.7",
+    version: "1.7.12",
     source: ToolSource::CondaForge(&["actionlint"]),
 };
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from common import Cluster, blocks, commands, fails, isolate, python_packages, say, sh
 
-PACKAGES = "pyarrow==27.0.0 boto3==1.45.8 mypy ruff"
+PACKAGES = "pyarrow==27.0.0 boto3==1.45.16 mypy ruff"
 SECRET = "a-secret-that-no-disk-may-show"
 
 isolate(lambda: python_packages("parquet", PACKAGES))

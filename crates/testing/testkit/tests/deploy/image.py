@@ -9,7 +9,7 @@ from common import DIST, ROOT, TOOLS, blocks, commands, docker, fails, image_of,
 
 EMULATOR_PAGE = "from-localstack.md"
 APPLICATION = ROOT / "crates/testing/testkit/tests/emulator/application"
-PACKAGES = "boto3==1.45.11 cryptography==51.0.1 pytest==9.2.0 PyYAML==6.0.5 testcontainers==4.15.0 'cyclonedx-python-lib[json-validation]'"
+PACKAGES = "boto3==1.45.16 cryptography==51.0.1 pytest==9.2.0 PyYAML==6.0.5 testcontainers==4.16.0 'cyclonedx-python-lib[json-validation]'"
 
 isolate(lambda: python_packages("image-users", PACKAGES))
 python = TOOLS / "image-users/bin/python"

@@ -25,7 +25,7 @@ class Firefox:
         sh(f"mkdir profile; certutil -d sql:profile -N --empty-password; certutil -d sql:profile -A -n strongroom -t C,, -i {ca}")
         start("firefox", "firefox --headless --profile profile --remote-debugging-port 9222")
         until("Firefox listens", lambda: "WebDriver BiDi listening" in Path("firefox.log").read_text(), PATIENCE_SECONDS)
-        self.socket = connect("ws://127.0.0.1:9222/session", open_timeout=PATIENCE_SECONDS, ping_interval=None)
+        self.socket = connect("ws://127.0.0.1:9222/session", open_timeout=PATIENCE_SECONDS, ping_interval=None, legacy=True)
         print("Firefox", self.call("session.new", capabilities={})["capabilities"]["browserVersion"])
         self.tab = self.call("browsingContext.create", type="tab")["context"]
         self.call("session.subscribe", events=["log.entryAdded"], contexts=[self.tab])
