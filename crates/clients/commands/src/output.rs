@@ -13,7 +13,7 @@ use comfy_table::{
 use serde::Serialize;
 use strongroom_admin_workflows::shell::shell_quote;
 pub use strongroom_base::text::printable;
-use strongroom_base::text::printable_json;
+use strongroom_base::text::{is_unsafe_to_show, printable_json};
 use unicode_width::UnicodeWidthStr as _;
 use zeroize::Zeroizing;
 
@@ -207,7 +207,17 @@ impl Output {
         if self.is_json() {
             return Ok(());
         }
-        write_all(format!("{}\n", text.as_ref()).as_bytes())
+        write_all(self.to_lines(text.as_ref()).as_bytes())
+    }
+
+    /// Ends a text's last line. For a terminal, also replaces unsafe characters, because the text
+    /// may be another user's, such as a policy. A file or pipe gets the exact text.
+    fn to_lines(self, text: &str) -> String {
+        if !self.is_terminal {
+            return format!("{text}\n");
+        }
+        let is_unsafe = |c: char| is_unsafe_to_show(c) && c != '\n' && c != '\t';
+        text.replace("\r\n", "\n").replace(is_unsafe, "\u{fffd}") + "\n"
     }
 }
 
@@ -285,6 +295,14 @@ mod tests {
 
     fn piped() -> Output {
         Output { format: Format::Table, is_terminal: false, uses_colours: false }
+    }
+
+    #[test]
+    fn a_document_is_exact_in_a_pipe_and_harmless_on_a_terminal() {
+        let document = "{\r\n\t\"a\u{202e}\rb\"}";
+        assert_eq!(piped().to_lines(document), format!("{document}\n"));
+        let terminal = Output { is_terminal: true, ..piped() };
+        assert_eq!(terminal.to_lines(document), "{\n\t\"a\u{fffd}\u{fffd}b\"}\n");
     }
 
     #[test]

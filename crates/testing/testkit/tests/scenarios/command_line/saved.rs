@@ -36,6 +36,8 @@ pub(super) async fn saved_again(site: &Workspace, token: &str, shares: &[&str]) 
         site.call(&whoami).with_token(token).succeeds().await;
     }
 
+    refused_with_their_cause(site, token, shares[0]).await;
+
     site.call(&["--profile", "operator", "seal", "--all"]).succeeds().await;
     site.wait_states(2, ["sealed"; 3]).await;
     for (number, share) in shares.iter().enumerate() {
@@ -46,4 +48,20 @@ pub(super) async fn saved_again(site: &Workspace, token: &str, shares: &[&str]) 
         site.call(&["unseal", "--share-file", &file]).succeeds().await;
     }
     site.wait_states(0, ["unsealed"; 3]).await;
+}
+
+/// A file in an encoding that would have to be guessed is refused, and the message says what to do.
+async fn refused_with_their_cause(site: &Workspace, token: &str, share: &str) {
+    site.write_private("policy.json", br#"{"Statement": []}"#);
+    for (file, command) in [
+        (token, &["whoami", "--token-file", "unmarked"][..]),
+        (share, &["unseal", "--share-file", "unmarked"]),
+        ("policy.json", &["policy", "put", "saved", "unmarked"]),
+        ("pki/ca.pem", &["whoami", "--ca", "unmarked"]),
+    ] {
+        let marked = utf16(str::from_utf8(&site.read(file)).unwrap());
+        site.write_private("unmarked", &marked[2..]);
+        let run = site.call(command).with_token(token).run().await;
+        assert!(run.code == 1 && run.stderr.contains("as UTF-8"), "{file}: {}", run.stderr);
+    }
 }
