@@ -125,18 +125,10 @@ async fn list_of_grantee<C: Calls>(
     if grantee.is_empty() {
         return Err(C::refusal("the name of the user is empty".to_owned()));
     }
-    let mut request = ListGrantsRequest {
+    let request = ListGrantsRequest {
         key_id: key_id.to_owned(),
         grantee_principal: grantee.to_owned(),
         ..<_>::default()
     };
-    let mut grants = Vec::new();
-    loop {
-        let page = calls.call(request.clone()).await?;
-        grants.extend(page.grants);
-        if page.next_marker.is_empty() {
-            return Ok(grants);
-        }
-        request.marker = page.next_marker;
-    }
+    crate::pages::list_all(calls, request).await
 }

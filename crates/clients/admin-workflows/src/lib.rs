@@ -20,6 +20,7 @@ pub mod least_policy;
 pub mod lock_out;
 pub mod names;
 pub mod optional;
+pub mod pages;
 pub mod remaining_access;
 pub mod results;
 pub mod review;

@@ -179,17 +179,9 @@ pub async fn describe_surviving_credentials<C: Calls>(
 
 /// Lists everybody whose access an administrator has revoked with `lock-out`, sorted by name.
 pub async fn locked<C: Calls>(calls: &C) -> Result<Vec<LockedPerson>, C::Error> {
-    let mut persons = Vec::new();
-    let mut marker = String::new();
-    loop {
-        let page = calls.call(ListLockOutsRequest { marker }).await?;
-        persons.extend(page.persons);
-        marker = page.next_marker;
-        if marker.is_empty() {
-            persons.sort_by(|one, other| one.name.cmp(&other.name));
-            return Ok(persons);
-        }
-    }
+    let mut persons = crate::pages::list_all(calls, ListLockOutsRequest::default()).await?;
+    persons.sort_by(|one, other| one.name.cmp(&other.name));
+    Ok(persons)
 }
 
 /// Returns a warning if too few people are left who can approve changes.

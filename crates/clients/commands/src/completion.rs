@@ -10,6 +10,7 @@ use std::{
 use anyhow::Context as _;
 use clap::{Arg, Args as _, Command, FromArgMatches as _, ValueHint};
 use clap_complete::{ArgValueCompleter, CompleteEnv, CompletionCandidate, Shell, env::Shells};
+use strongroom_admin_workflows::pages::list_all;
 use strongroom_client::{limits, proto::ListAliasesRequest};
 
 use crate::{
@@ -20,7 +21,6 @@ use crate::{
     global_args::GlobalArgs,
     help::HelpExtent,
     profile,
-    progress::all_pages,
 };
 
 /// The environment variable that the completion scripts set to the name of their shell.
@@ -157,11 +157,8 @@ fn fetch_aliases_for_completion() -> anyhow::Result<Vec<String>> {
         &typed_connection_args()?,
         &Environment::from_process(),
         |session: CommandSession| async move {
-            let pages = all_pages(session.output, "", async |marker| {
-                let limit = limits::ALIASES_PAGE_MAX as u32;
-                let request = ListAliasesRequest { marker, limit, ..<_>::default() };
-                session.client.list_aliases(request).await.map(|it| (it.aliases, it.next_marker))
-            });
+            let limit = limits::ALIASES_PAGE_MAX as u32;
+            let pages = list_all(&session, ListAliasesRequest { limit, ..<_>::default() });
             let aliases = tokio::time::timeout(ALIAS_FETCH_TIMEOUT, pages).await??;
             found.extend(aliases.into_iter().map(|alias| alias.alias_name));
             Ok(EXIT_SUCCESS)

@@ -112,24 +112,6 @@ impl<R: AsyncRead + Unpin> AsyncRead for ProgressReader<R> {
     }
 }
 
-/// Fetches all pages of a list. `page` takes a marker, and returns one page's items and the next
-/// marker.
-pub(crate) async fn all_pages<T>(
-    output: Output,
-    message: &'static str,
-    page: impl AsyncFn(String) -> Result<(Vec<T>, String), strongroom_client::Error>,
-) -> anyhow::Result<Vec<T>> {
-    let (mut all, mut marker) = (Vec::new(), String::new());
-    loop {
-        let (items, next) = with_spinner(output, message, page(marker)).await?;
-        all.extend(items);
-        if next.is_empty() {
-            return Ok(all);
-        }
-        marker = next;
-    }
-}
-
 /// Awaits the request that makes a command's one change, with a spinner, and tells the user if
 /// nothing had to change.
 pub(crate) async fn await_change<T: strongroom_admin_workflows::ChangeResponse, E>(

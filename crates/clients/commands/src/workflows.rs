@@ -1,13 +1,17 @@
 //! Connects the command line's session to the admin workflows that it shares with the console, and
 //! looks up keys and users.
 
-use strongroom_admin_workflows::{Calls, Rpc, names, optional};
+use strongroom_admin_workflows::{
+    Calls, Rpc, names, optional,
+    pages::{PageRequest, list_all},
+};
 use strongroom_client::{Client, Error, ErrorKind, proto};
 use strongroom_operations::{CallRouting, Reason, find_call};
 
 use crate::{
     connect::{CommandSession, on_first_available_node},
     output::printable,
+    progress::with_spinner,
 };
 
 /// The error of a look-up that was skipped, because it would be denied.
@@ -81,6 +85,15 @@ pub(crate) async fn look_up<R: Rpc>(
         Err(error) if error.kind() == ErrorKind::Denied => Ok(None),
         response => response.map(Some),
     }
+}
+
+/// Fetches all pages of a list, and shows a spinner with `message` if that takes a while.
+pub(crate) async fn all_pages<R: PageRequest>(
+    session: &CommandSession,
+    message: &'static str,
+    request: R,
+) -> anyhow::Result<Vec<R::Item>> {
+    with_spinner(session.output, message, list_all(session, request)).await
 }
 
 /// Fetches the metadata of a key.

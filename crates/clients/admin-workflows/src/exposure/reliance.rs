@@ -16,6 +16,7 @@ use crate::{
         plan::{self, PropertyChangeRun},
         steps::RemediationStep,
     },
+    pages::list_all,
     search::{AuditLogSearch, value},
     v1::*,
 };
@@ -288,23 +289,13 @@ async fn list_current_holders<C: Calls>(
     kind: Kind,
     name: &str,
 ) -> Result<Vec<Entity>, C::Error> {
-    let mut holders = Vec::new();
-    let mut marker = String::new();
-    loop {
-        marker = if kind == Kind::Group {
-            let request = ListGroupMembersRequest { group_name: name.to_owned(), limit: 0, marker };
-            let page = found::<C, _>(calls.call(request).await)?.unwrap_or_default();
-            holders.extend(page.members);
-            page.next_marker
-        } else {
-            let request =
-                ListPolicyHoldersRequest { policy_name: name.to_owned(), marker, ..<_>::default() };
-            let page = found::<C, _>(calls.call(request).await)?.unwrap_or_default();
-            holders.extend(page.holders.into_iter().filter_map(|holder| holder.entity));
-            page.next_marker
-        };
-        if marker.is_empty() {
-            return Ok(holders);
-        }
-    }
+    let holders = if kind == Kind::Group {
+        let request = ListGroupMembersRequest { group_name: name.to_owned(), ..<_>::default() };
+        list_all(calls, request).await
+    } else {
+        let request = ListPolicyHoldersRequest { policy_name: name.to_owned(), ..<_>::default() };
+        let holders = list_all(calls, request).await;
+        holders.map(|holders| holders.into_iter().filter_map(|holder| holder.entity).collect())
+    };
+    Ok(found::<C, _>(holders)?.unwrap_or_default())
 }

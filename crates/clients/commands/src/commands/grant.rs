@@ -255,31 +255,13 @@ async fn fetch_grants(
     args: ListArgs,
     session: &CommandSession,
 ) -> anyhow::Result<Vec<GrantListEntry>> {
-    let CommandSession { client, output, .. } = session;
-    let (mut grants, mut marker) = (Vec::new(), String::new());
-    loop {
-        let (page, next) = match (&args.key_id, &args.retirable_by) {
-            (Some(key_id), _) => {
-                let key_id = key_id.clone();
-                let request = ListGrantsRequest { key_id, marker, ..Default::default() };
-                let page =
-                    with_spinner(*output, "listing grants", client.list_grants(request)).await?;
-                (page.grants, page.next_marker)
-            }
-            (None, by) => {
-                let retiring_principal = by.clone().unwrap_or_default();
-                let request = ListRetirableGrantsRequest { retiring_principal, limit: 0, marker };
-                let call = client.list_retirable_grants(request);
-                let page = with_spinner(*output, "listing grants", call).await?;
-                (page.grants, page.next_marker)
-            }
-        };
-        grants.extend(page);
-        marker = next;
-        if marker.is_empty() {
-            return Ok(grants);
-        }
+    if let Some(key_id) = args.key_id {
+        let request = ListGrantsRequest { key_id, ..<_>::default() };
+        return crate::workflows::all_pages(session, "listing grants", request).await;
     }
+    let retiring_principal = args.retirable_by.unwrap_or_default();
+    let request = ListRetirableGrantsRequest { retiring_principal, ..<_>::default() };
+    crate::workflows::all_pages(session, "listing grants", request).await
 }
 
 /// A grant on a key, in the JSON output of the command line.

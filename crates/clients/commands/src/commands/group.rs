@@ -14,9 +14,10 @@ use crate::{
     commands::{EXIT_SUCCESS, policy::print_success, user},
     connect::CommandSession,
     output::{CellTone, Output},
-    progress::{all_pages, await_change, with_spinner},
+    progress::{await_change, with_spinner},
     removal::report_removal,
     times::time_text,
+    workflows::all_pages,
 };
 
 #[derive(Subcommand)]
@@ -176,12 +177,8 @@ pub(super) async fn fetch_all_groups(
     session: &CommandSession,
     path_prefix: &str,
 ) -> anyhow::Result<Vec<proto::Group>> {
-    all_pages(session.output, "listing groups", async |marker| {
-        let request = ListGroupsRequest { limit: 0, marker, path_prefix: path_prefix.to_owned() };
-        let page = session.client.list_groups(request).await?;
-        Ok((page.groups, page.next_marker))
-    })
-    .await
+    let request = ListGroupsRequest { path_prefix: path_prefix.to_owned(), ..<_>::default() };
+    all_pages(session, "listing groups", request).await
 }
 
 fn print_user_groups(output: Output, groups: &[proto::Group]) -> anyhow::Result<()> {

@@ -17,8 +17,9 @@ use crate::{
     },
     connect::CommandSession,
     output::CellTone,
-    progress::{all_pages, await_change, with_spinner},
+    progress::{await_change, with_spinner},
     times::time_text,
+    workflows::all_pages,
 };
 
 #[derive(Subcommand)]
@@ -110,12 +111,7 @@ pub(crate) async fn run(
 pub(super) async fn fetch_identity_providers(
     session: &CommandSession,
 ) -> anyhow::Result<Vec<IdentityProvider>> {
-    all_pages(session.output, "listing identity providers", async |marker| {
-        let request = ListIdentityProvidersRequest { limit: 0, marker };
-        let page = session.client.list_identity_providers(request).await?;
-        Ok((page.providers, page.next_marker))
-    })
-    .await
+    all_pages(session, "listing identity providers", ListIdentityProvidersRequest::default()).await
 }
 
 async fn print_identity_providers(session: &CommandSession) -> anyhow::Result<()> {

@@ -14,7 +14,7 @@ use crate::{
     commands::EXIT_SUCCESS,
     connect::CommandSession,
     output::{CellTone, Output},
-    progress::{await_change, with_spinner},
+    progress::await_change,
     times::time_text,
 };
 
@@ -129,24 +129,10 @@ async fn fetch_all_kmip_objects(
     session: &CommandSession,
     user: &str,
 ) -> anyhow::Result<Vec<KmipObject>> {
-    let (mut objects, mut marker) = (Vec::new(), String::new());
-    loop {
-        let request = ListKmipObjectsRequest { user: user.to_owned(), limit: 400, marker };
-        let page = with_spinner(
-            session.output,
-            "listing objects",
-            session.client.list_kmip_objects(request),
-        )
-        .await?;
-        objects.extend(page.objects);
-        marker = page.next_marker;
-        if marker.is_empty() {
-            objects.sort_by(|one, other| {
-                (&one.user, one.created_ms).cmp(&(&other.user, other.created_ms))
-            });
-            return Ok(objects);
-        }
-    }
+    let request = ListKmipObjectsRequest { user: user.to_owned(), limit: 400, ..<_>::default() };
+    let mut objects = crate::workflows::all_pages(session, "listing objects", request).await?;
+    objects.sort_by(|one, other| (&one.user, one.created_ms).cmp(&(&other.user, other.created_ms)));
+    Ok(objects)
 }
 
 fn print_kmip_objects(output: Output, objects: &[KmipObject]) -> anyhow::Result<()> {

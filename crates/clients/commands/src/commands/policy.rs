@@ -34,9 +34,10 @@ use crate::{
     connect::CommandSession,
     files,
     output::{CellTone, Output, printable},
-    progress::{all_pages, await_change, with_spinner},
+    progress::{await_change, with_spinner},
     removal::report_removal,
     times::{PointInTime, parse_point_in_time, time_text},
+    workflows::all_pages,
 };
 
 /// The maximum size of a policy file.
@@ -463,12 +464,8 @@ pub(super) async fn fetch_all_policies(
     session: &CommandSession,
     path_prefix: &str,
 ) -> anyhow::Result<Vec<proto::Policy>> {
-    all_pages(session.output, "listing policies", async |marker| {
-        let request = ListPoliciesRequest { limit: 0, marker, path_prefix: path_prefix.to_owned() };
-        let page = session.client.list_policies(request).await?;
-        Ok((page.policies, page.next_marker))
-    })
-    .await
+    let request = ListPoliciesRequest { path_prefix: path_prefix.to_owned(), ..<_>::default() };
+    all_pages(session, "listing policies", request).await
 }
 
 /// Adds some of a policy's holders to the error that it can't be deleted, if the caller may list

@@ -29,10 +29,11 @@ use crate::{
     files::{self, FilePrivacy},
     names::{self, RoleArg},
     output::{CellTone, Output},
-    progress::{all_pages, await_change, with_spinner},
+    progress::{await_change, with_spinner},
     removal::report_removal,
     result_files::ResultFiles,
     times::{span_seconds, time_text},
+    workflows::all_pages,
 };
 
 #[derive(Subcommand)]
@@ -353,12 +354,8 @@ pub(super) async fn fetch_all_roles(
     session: &CommandSession,
     path_prefix: &str,
 ) -> anyhow::Result<Vec<proto::IamRole>> {
-    all_pages(session.output, "listing roles", async |marker| {
-        let request = ListRolesRequest { limit: 0, marker, path_prefix: path_prefix.to_owned() };
-        let page = session.client.list_roles(request).await?;
-        Ok((page.roles, page.next_marker))
-    })
-    .await
+    let request = ListRolesRequest { path_prefix: path_prefix.to_owned(), ..<_>::default() };
+    all_pages(session, "listing roles", request).await
 }
 
 /// Runs `role assume`: begins a session of an IAM role, as the caller or with an OIDC token, and

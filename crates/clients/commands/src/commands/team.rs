@@ -19,9 +19,9 @@ use crate::{
     connect::CommandSession,
     files::FilePrivacy,
     output::CellTone,
-    progress::all_pages,
     result_files::ResultFiles,
     times::span_seconds,
+    workflows::all_pages,
 };
 
 #[derive(Subcommand)]
@@ -230,14 +230,10 @@ async fn require_unclaimed(
     );
 
     let name = team.name();
-    let keys = all_pages(session.output, "listing keys", async |marker| {
-        // Search by words rather than by tag: like policy conditions, and unlike a tag filter, this
-        // also matches `Team` for `team`.
-        let filter = Some(KeyFilter { text: format!("{}={name}", Team::TAG), ..<_>::default() });
-        let page =
-            session.client.list_keys(ListKeysRequest { marker, filter, ..<_>::default() }).await?;
-        Ok((page.keys, page.next_marker))
-    });
+    // Search by words rather than by tag: like policy conditions, and unlike a tag filter, this also
+    // matches `Team` for `team`.
+    let filter = Some(KeyFilter { text: format!("{}={name}", Team::TAG), ..<_>::default() });
+    let keys = all_pages(session, "listing keys", ListKeysRequest { filter, ..<_>::default() });
     for KeyListEntry { key_id, .. } in if adopts_keys { Vec::new() } else { keys.await? } {
         let request = ListResourceTagsRequest { key_id: key_id.clone(), ..<_>::default() };
         let tags = session.client.list_resource_tags(request).await?.tags;

@@ -27,7 +27,7 @@ use crate::{
     connect::CommandSession,
     names,
     output::{CellTone, Output},
-    progress::{all_pages, await_change, with_spinner},
+    progress::{await_change, with_spinner},
     removal::report_removal,
     times::time_text,
     workflows,
@@ -400,11 +400,7 @@ pub(super) async fn fetch_matching_users(
     session: &CommandSession,
     filter: &ListUsersRequest,
 ) -> anyhow::Result<Vec<proto::User>> {
-    all_pages(session.output, "listing users", async |marker| {
-        let page = session.client.list_users(ListUsersRequest { marker, ..filter.clone() }).await?;
-        Ok((page.users, page.next_marker))
-    })
-    .await
+    workflows::all_pages(session, "listing users", filter.clone()).await
 }
 
 fn print_user_list(output: Output, users: &[proto::User]) -> anyhow::Result<()> {

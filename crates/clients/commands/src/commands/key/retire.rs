@@ -9,9 +9,7 @@ use strongroom_client::{
 };
 
 use crate::{
-    connect::CommandSession,
-    progress::{all_pages, await_change},
-    times::time_text,
+    connect::CommandSession, progress::await_change, times::time_text, workflows::all_pages,
 };
 
 #[derive(Args)]
@@ -82,17 +80,13 @@ pub(super) async fn run(args: RetireArgs, session: &CommandSession) -> anyhow::R
 }
 
 async fn list_versions(session: &CommandSession, key_id: &str) -> anyhow::Result<Vec<KeyRotation>> {
-    all_pages(session.output, "listing versions", async |marker| {
-        let request = ListKeyRotationsRequest {
-            key_id: key_id.to_owned(),
-            include_key_material: IncludeKeyMaterial::AllKeyMaterial.into(),
-            limit: limits::ROTATIONS_PAGE_MAX.try_into().expect("a page is small"),
-            marker,
-        };
-        let page = session.client.list_key_rotations(request).await?;
-        Ok((page.rotations, page.next_marker))
-    })
-    .await
+    let request = ListKeyRotationsRequest {
+        key_id: key_id.to_owned(),
+        include_key_material: IncludeKeyMaterial::AllKeyMaterial.into(),
+        limit: limits::ROTATIONS_PAGE_MAX.try_into().expect("a page is small"),
+        marker: String::new(),
+    };
+    all_pages(session, "listing versions", request).await
 }
 
 fn last_use_line(version: &KeyRotation) -> String {

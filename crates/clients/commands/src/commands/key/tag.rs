@@ -2,16 +2,16 @@
 
 use clap::Subcommand;
 use serde::Serialize;
-use strongroom_client::{
-    Client, Error,
-    proto::{ListResourceTagsRequest, Tag, TagResourceRequest, UntagResourceRequest},
+use strongroom_client::proto::{
+    ListResourceTagsRequest, Tag, TagResourceRequest, UntagResourceRequest,
 };
 
 use crate::{
     connect::CommandSession,
     output::{CellTone, Output},
-    progress::{await_change, with_spinner},
+    progress::await_change,
     views,
+    workflows::all_pages,
 };
 
 #[derive(Subcommand)]
@@ -68,23 +68,9 @@ pub(super) async fn run(command: TagCommand, session: &CommandSession) -> anyhow
         }
         TagCommand::List { key_id } => key_id,
     };
-    let tags =
-        with_spinner(*output, "asking for the tags", fetch_all_tags(client, &key_id)).await?;
+    let request = ListResourceTagsRequest { key_id, ..<_>::default() };
+    let tags = all_pages(session, "asking for the tags", request).await?;
     print_key_tags(*output, &tags)
-}
-
-/// Fetches all tags of a key.
-pub(super) async fn fetch_all_tags(client: &Client, key_id: &str) -> Result<Vec<Tag>, Error> {
-    let (mut tags, mut marker) = (Vec::new(), String::new());
-    loop {
-        let request = ListResourceTagsRequest { key_id: key_id.to_owned(), limit: 0, marker };
-        let page = client.list_resource_tags(request).await?;
-        tags.extend(page.tags);
-        marker = page.next_marker;
-        if marker.is_empty() {
-            return Ok(tags);
-        }
-    }
 }
 
 fn print_key_tags(output: Output, tags: &[Tag]) -> anyhow::Result<()> {

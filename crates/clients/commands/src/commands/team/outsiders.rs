@@ -12,8 +12,7 @@ use strongroom_client::proto::{
 use crate::{
     commands::{group, policy, role, user},
     connect::CommandSession,
-    progress::all_pages,
-    workflows::may_look_up,
+    workflows::{all_pages, may_look_up},
 };
 
 /// Returns a warning for each user, role, group, policy and alias that has the prefix of a team
@@ -70,12 +69,8 @@ async fn foreign_aliases(session: &CommandSession, team: &Team) -> anyhow::Resul
     let prefix = team.alias_prefix();
     let aliases = async |tags: Vec<TagFilter>| {
         let filter = Some(KeyFilter { alias_name: prefix.clone(), tags, ..<_>::default() });
-        let keys = all_pages(session.output, "listing keys", async |marker| {
-            let request =
-                ListKeysRequest { marker, filter: filter.clone(), details: true, limit: 1000 };
-            let page = session.client.list_keys(request).await?;
-            Ok((page.keys, page.next_marker))
-        });
+        let request = ListKeysRequest { filter, details: true, limit: 1000, ..<_>::default() };
+        let keys = all_pages(session, "listing keys", request);
         let names =
             keys.await?.into_iter().filter_map(|key| key.details).flat_map(|key| key.alias_names);
         anyhow::Ok(std::collections::BTreeSet::from_iter(

@@ -14,8 +14,8 @@ use super::PolicyLintFindings;
 use crate::{
     commands::{group, identity_provider, policy, role, team, user},
     connect::CommandSession,
-    progress::{all_pages, with_spinner},
-    workflows::look_up,
+    progress::with_spinner,
+    workflows::{all_pages, look_up},
 };
 
 /// The number of key policies that are requested concurrently.
@@ -151,11 +151,8 @@ async fn lint_key_policies(
     linter: &mut ClusterPolicyLinter,
 ) -> anyhow::Result<()> {
     let CommandSession { client, output, .. } = session;
-    let keys = all_pages(*output, "listing keys", async |marker| {
-        let page = client.list_keys(ListKeysRequest { marker, ..Default::default() }).await?;
-        Ok((page.keys.into_iter().map(|key| key.key_id).collect(), page.next_marker))
-    });
-    let policies = stream::iter(keys.await?).map(|key_id: String| async move {
+    let keys = all_pages(session, "listing keys", ListKeysRequest::default()).await?;
+    let policies = stream::iter(keys.into_iter().map(|key| key.key_id)).map(|key_id| async move {
         (key_id.clone(), look_up(client, GetKeyPolicyRequest { key_id }).await)
     });
     let mut policies = policies.buffered(CONCURRENT_REQUESTS);
