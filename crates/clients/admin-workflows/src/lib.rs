@@ -70,7 +70,7 @@ pub trait Calls: Sync {
 }
 
 /// Converts a not-found error from the cluster to `Ok(None)`.
-fn found<C: Calls, T>(result: Result<T, C::Error>) -> Result<Option<T>, C::Error> {
+pub fn found<C: Calls, T>(result: Result<T, C::Error>) -> Result<Option<T>, C::Error> {
     match result {
         Err(error) if C::reason(&error).is_not_found() => Ok(None),
         result => result.map(Some),

@@ -70,6 +70,18 @@ pub fn principal(arn: &str) -> String {
     }
 }
 
+/// Returns `administrator`, `user`, `auditor` or `policy` for a token's role in the protocol.
+#[must_use]
+pub fn fixed_role_name(value: i32) -> &'static str {
+    match Role::try_from(value) {
+        Ok(Role::Administrator) => "administrator",
+        Ok(Role::User) => "user",
+        Ok(Role::Auditor) => "auditor",
+        Ok(Role::Policy) => "policy",
+        Ok(Role::Unspecified) | Err(_) => "UNKNOWN",
+    }
+}
+
 /// Returns the name of the built-in policy that has the rights of a fixed role.
 #[must_use]
 pub fn policy_of_fixed_role(role: Role) -> Option<&'static str> {

@@ -3,7 +3,44 @@
 
 use strongroom_policy::Team;
 
-use crate::{Calls, v1::*};
+use crate::{Calls, found, v1::*};
+
+/// Parses the name of a team, as people give it.
+pub fn parse_team_name(name: &str) -> Result<Team, String> {
+    Team::new(name).ok_or_else(|| format!("a team's name is {}", Team::FORM))
+}
+
+/// Fetches the policy that defines a team, and fails if there is no such team.
+pub async fn fetch_team_policy<C: Calls>(calls: &C, team: &Team) -> Result<Policy, C::Error> {
+    let response = found::<C, _>(calls.call(policy_request(team)).await)?;
+    let policy = response.and_then(|response| response.policy);
+    let missing = format!("there is no team {}: see `strongroom team list`", team.name());
+    policy.filter(|policy| team_of_policy(policy).is_some()).ok_or_else(|| C::refusal(missing))
+}
+
+/// Checks that `name` starts with the team's prefix. It is the name of a user, role, group or
+/// policy, or an alias that starts with `alias/`.
+pub fn require_prefix(team: &Team, name: &str) -> Result<(), String> {
+    let prefix = if name.starts_with("alias/") { team.alias_prefix() } else { team.name_prefix() };
+    if !name.starts_with(&prefix) {
+        return Err(format!("in the team {}, {name} must begin with {prefix}", team.name()));
+    }
+    Ok(())
+}
+
+/// Adds the team's tag to a key's tags. Fails if they contain a conflicting team tag.
+pub fn add_team_tag(team: &Team, tags: &mut Vec<Tag>) -> Result<(), String> {
+    let name = team.name();
+    let own = Tag { tag_key: Team::TAG.to_owned(), tag_value: name.to_owned() };
+    tags.retain(|tag| *tag != own);
+    if tags.iter().any(|tag| tag.tag_key.eq_ignore_ascii_case(Team::TAG)) {
+        return Err(format!(
+            "keys of this team have the tag team={name}, and no other of that name"
+        ));
+    }
+    tags.push(own);
+    Ok(())
+}
 
 /// Returns the team that a policy defines, or `None` if it is not a team's policy.
 #[must_use]

@@ -1,4 +1,4 @@
-//! Parses and formats times and durations as people write them.
+//! Parses and formats times, durations and sizes as people write them.
 
 use jiff::{SpanRelativeTo, Timestamp};
 pub use strongroom_base::text::span_text;
@@ -43,9 +43,35 @@ pub fn parse_keep_log_hours(text: &str) -> Result<u32, String> {
     }
 }
 
+/// Parses the size limit of the audit log, such as `500MiB` or `20GB`, into bytes. It must be at
+/// least 1 MiB.
+pub fn parse_size(text: &str) -> Result<u64, &'static str> {
+    // `20G` could mean either base. The library returns `u64::MAX` for a size that is too large.
+    let size = bytesize::ParseOptions::default().reject_short_units().parse(text.trim()).ok();
+    size.map(|size| size.as_u64())
+        .filter(|bytes| (1 << 20..u64::MAX).contains(bytes))
+        .ok_or("give a number with a unit, at least 1MiB: 500MiB, 20GB")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn sizes_need_a_unit_that_says_its_base() {
+        for (text, bytes) in [
+            ("256MiB", 256 << 20),
+            ("2 gb", 2_000_000_000),
+            ("1Ti", 1 << 40),
+            ("1.5GiB", 3 << 29),
+            ("1048576", 1 << 20),
+        ] {
+            assert_eq!(parse_size(text), Ok(bytes), "{text}");
+        }
+        for text in ["", "20", "20G", "1,5GiB", "-1GiB", "99999999999TiB"] {
+            assert!(parse_size(text).is_err(), "{text}");
+        }
+    }
 
     #[test]
     fn only_whole_hours_are_a_schedule() {

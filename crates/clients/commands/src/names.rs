@@ -1,6 +1,7 @@
 //! The names of the protocol's enum values, as AWS KMS and the documentation write them.
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
+pub(crate) use strongroom_admin_workflows::names::fixed_role_name;
 use strongroom_client::proto::{
     DataKeyPairSpec, EncapsulationAlgorithm, EncryptionAlgorithm, EpochKind, ExpirationModel,
     ImportState, KeyAgreementAlgorithm, KeyMaterialState, KeySpec, KeyState, KeyUsage,
@@ -85,17 +86,6 @@ pub(crate) fn rotation_type_name(value: i32) -> &'static str {
         Ok(RotationType::Automatic) => "AUTOMATIC",
         Ok(RotationType::OnDemand) => "ON_DEMAND",
         Err(_) => UNKNOWN,
-    }
-}
-
-/// Returns `administrator`, `user`, `auditor` or `policy` for a token's role in the protocol.
-pub(crate) fn fixed_role_name(value: i32) -> &'static str {
-    match Role::try_from(value) {
-        Ok(Role::Administrator) => "administrator",
-        Ok(Role::User) => "user",
-        Ok(Role::Auditor) => "auditor",
-        Ok(Role::Policy) => "policy",
-        Ok(Role::Unspecified) | Err(_) => UNKNOWN,
     }
 }
 

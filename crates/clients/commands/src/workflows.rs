@@ -47,15 +47,7 @@ impl Calls for CommandSession {
     }
 
     async fn call<R: Rpc>(&self, request: R) -> anyhow::Result<R::Response> {
-        if find_call(R::PATH).is_some_and(|call| call.routing == CallRouting::AnyNode) {
-            return Ok(self.client.rpc(request).await?);
-        }
-        // A front does not forward this request, so send it to a node directly.
-        let send = |node: strongroom_client::Node| {
-            let request = request.clone();
-            async move { node.rpc(request).await }
-        };
-        Ok(on_first_available_node(&self.client, send).await?)
+        call(&self.client, request).await
     }
 
     async fn events_page(
@@ -64,6 +56,19 @@ impl Calls for CommandSession {
     ) -> anyhow::Result<proto::ListEventsResponse> {
         Ok(crate::event_pages::fetch_page(self, request).await?)
     }
+}
+
+/// Sends a request to any node that may answer it.
+pub(crate) async fn call<R: Rpc>(client: &Client, request: R) -> anyhow::Result<R::Response> {
+    if find_call(R::PATH).is_some_and(|call| call.routing == CallRouting::AnyNode) {
+        return Ok(client.rpc(request).await?);
+    }
+    // A front does not forward this request, so send it to a node directly.
+    let send = |node: strongroom_client::Node| {
+        let request = request.clone();
+        async move { node.rpc(request).await }
+    };
+    Ok(on_first_available_node(client, send).await?)
 }
 
 /// Returns `false` if the cluster says that it would deny an optional look-up, which then must be

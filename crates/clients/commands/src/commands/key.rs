@@ -29,7 +29,7 @@ use strongroom_operations::Reason;
 use self::{import::ImportCommand, lifecycle::KeyLifecycleCommand, regions::RegionsCommand};
 use crate::{
     commands::EXIT_SUCCESS,
-    commands::team::option::{TeamOption, add_team_tag, warn_of_prefix},
+    commands::team::option::{TeamOption, warn_of_prefix},
     connect::CommandSession,
     files::{self, FilePrivacy},
     names,
@@ -276,7 +276,8 @@ pub(crate) async fn run(mut command: KeyCommand, session: CommandSession) -> any
 async fn create_key(mut args: CreateArgs, session: &CommandSession) -> anyhow::Result<()> {
     let CommandSession { client, output, .. } = session;
     if let Some(team) = args.team.validated_team(session, args.alias.as_deref()).await? {
-        add_team_tag(team, &mut args.tags)?;
+        strongroom_admin_workflows::teams::add_team_tag(team, &mut args.tags)
+            .map_err(anyhow::Error::msg)?;
     }
     let policy = args.policy.as_deref().map(super::policy::read_document).transpose()?;
     let mut alias_target = None;

@@ -29,7 +29,7 @@ use self::{hosts::HostStatuses, steps::words};
 use crate::{
     commands::{
         EXIT_SUCCESS, StepRunner,
-        apply::{EXIT_DRIFT, File},
+        apply::{EXIT_DRIFT, File, read_file},
     },
     connect::CommandSession,
     failure::CommandFailure,
@@ -109,8 +109,8 @@ pub(crate) async fn run(
     output: Output,
     runner: &dyn StepRunner,
 ) -> anyhow::Result<u8> {
-    let file = File::read(&args.file)?;
-    let install = Install::of(&file)?;
+    let file = read_file(&args.file)?;
+    let install = &Install::of(&file)?;
     let path = args.file.canonicalize().context("FILE must be a file")?;
     let folder = path.parent().context("a file has a directory")?.to_owned();
     let token_file = match token_file {

@@ -9,7 +9,11 @@ use std::path::PathBuf;
 use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::{Args, Subcommand};
 use serde_json::json;
-use strongroom_admin_workflows::{credentials, names::find_principal_unless_deleted, teams};
+use strongroom_admin_workflows::{
+    credentials,
+    names::find_principal_unless_deleted,
+    teams::{self, parse_team_name},
+};
 use strongroom_client::proto::{attach_policy_request::Holder, *};
 use strongroom_policy::{Team, TeamBoundary};
 
@@ -85,10 +89,6 @@ pub(crate) struct CreateArgs {
     reuse_name: bool,
 }
 
-pub(crate) fn parse_team_name(name: &str) -> Result<Team, String> {
-    Team::new(name).ok_or_else(|| format!("a team's name is {}", Team::FORM))
-}
-
 /// Runs a subcommand of `strongroom team`.
 pub(crate) async fn run(command: TeamCommand, session: CommandSession) -> anyhow::Result<u8> {
     let result_line = match command {
@@ -107,19 +107,6 @@ pub(crate) async fn run(command: TeamCommand, session: CommandSession) -> anyhow
         TeamCommand::Update { name } => boundary::update_team(&name, &session).await?,
     };
     policy::print_success(session.output, result_line).map(|()| EXIT_SUCCESS)
-}
-
-/// Fetches the policy that defines a team. Fails if there is no such team.
-pub(crate) async fn fetch_team_policy(
-    client: &strongroom_client::Client,
-    team: &Team,
-) -> anyhow::Result<Policy> {
-    let policy = match client.get_policy(teams::policy_request(team)).await {
-        Err(error) if error.code() == strongroom_client::Code::NotFound => None,
-        response => response?.policy,
-    };
-    let policy = policy.filter(|policy| teams::team_of_policy(policy).is_some());
-    policy.with_context(|| format!("there is no team {}: see `strongroom team list`", team.name()))
 }
 
 /// Warns of users, roles, groups, policies and aliases that have a team's name prefix, but are not

@@ -76,7 +76,7 @@ pub(crate) fn run_dev_server(
         return emulator::run_emulator(args, folder, output);
     }
     let links = emulator::read_region_links()?;
-    let mut file = args.apply.as_deref().map(apply::File::read).transpose()?.unwrap_or_default();
+    let mut file = args.apply.as_deref().map(apply::read_file).transpose()?.unwrap_or_default();
     if links.is_some() {
         file.derive_key_ids();
     }

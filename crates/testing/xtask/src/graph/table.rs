@@ -123,6 +123,11 @@ pub(super) const TABLE: &[ImportRule] = &[
     row("client", &["base", "operations", "files", "cert-identity", "wire", "crypto"], Never(&[])),
     row("admin-workflows", &["base", "operations", "policy", "wire"], Never(&[])),
     row(
+        "apply-plan",
+        &["admin-workflows", "base", "crypto", "files", "oidc", "operations", "policy"],
+        Never(&["clap", "tokio", "tonic"]),
+    ),
+    row(
         "restore-plan",
         &["admin-workflows", "backup-format", "base", "crypto", "storage-targets"],
         Never(&["clap", "tonic"]),
@@ -146,6 +151,7 @@ pub(super) const TABLE: &[ImportRule] = &[
             "net",
             "operations",
             "policy",
+            "apply-plan",
             "restore-plan",
             "ssh",
             "admin-workflows",

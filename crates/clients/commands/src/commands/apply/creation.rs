@@ -5,21 +5,21 @@ use strongroom_admin_workflows::Rpc;
 use strongroom_client::{Client, Error, proto::*};
 use strongroom_operations::{Operation, Reason};
 
-use super::file::client_token_prefix;
 use crate::workflows::look_up;
 
 /// Creates a key and returns its id. If an interrupted run created the key but did not set its
 /// alias, returns that key instead.
 pub(super) async fn create_key_once(
     client: &Client,
-    name: &str,
+
     request: CreateKeyRequest,
 ) -> Result<String, Error> {
+    let name = request.intended_alias.strip_prefix("alias/").unwrap_or_default();
     let mut number = 0;
     loop {
         number += 1;
         let request = CreateKeyRequest {
-            client_token: format!("{}-{number}", client_token_prefix(name)),
+            client_token: format!("{}-{number}", request.client_token),
             ..request.clone()
         };
         let created = client.create_key(request).await;

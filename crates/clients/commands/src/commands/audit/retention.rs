@@ -4,6 +4,7 @@
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use indicatif::HumanBytes;
 use serde_json::json;
+use strongroom_admin_workflows::units::parse_size;
 use strongroom_client::proto::{
     AuditArchive, AuditRetention, GetAuditSettingsRequest, GetAuditSettingsResponse,
     SetAuditArchiveRequest, SetAuditRetentionRequest,
@@ -61,16 +62,6 @@ enum ArchiveFailureAction {
     Keep,
     /// Delete the events, and record the loss in the log
     Discard,
-}
-
-/// Parses the size limit of the audit log, such as `500MiB` or `20GB`, into bytes. It must be at
-/// least 1 MiB.
-pub(crate) fn parse_size(text: &str) -> Result<u64, &'static str> {
-    // `20G` could mean either base. The library returns `u64::MAX` for a size that is too large.
-    let size = bytesize::ParseOptions::default().reject_short_units().parse(text.trim()).ok();
-    size.map(|size| size.as_u64())
-        .filter(|bytes| (1 << 20..u64::MAX).contains(bytes))
-        .ok_or("give a number with a unit, at least 1MiB: 500MiB, 20GB")
 }
 
 #[derive(Subcommand)]
@@ -267,25 +258,4 @@ fn audit_settings_json(settings: &GetAuditSettingsResponse) -> serde_json::Value
         "retention_is_default": settings.retention_is_default,
         "default_max_bytes": settings.default_max_bytes,
         "prunes_only_for_space": settings.prunes_only_for_space })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn sizes_need_a_unit_that_says_its_base() {
-        for (text, bytes) in [
-            ("256MiB", 256 << 20),
-            ("2 gb", 2_000_000_000),
-            ("1Ti", 1 << 40),
-            ("1.5GiB", 3 << 29),
-            ("1048576", 1 << 20),
-        ] {
-            assert_eq!(parse_size(text), Ok(bytes), "{text}");
-        }
-        for text in ["", "20", "20G", "1,5GiB", "-1GiB", "99999999999TiB"] {
-            assert!(parse_size(text).is_err(), "{text}");
-        }
-    }
 }

@@ -7,6 +7,7 @@ use std::{
 
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
+use strongroom_apply_plan::StoreTable;
 use strongroom_client::proto::ObjectStore;
 use strongroom_files::is_standard_output;
 use strongroom_restore_plan::BackupCatalog;
@@ -19,8 +20,7 @@ use crate::{environment::Environment, files};
 
 /// How an S3-compatible store is reached. Its keys come from the environment, because a command
 /// line is visible to other users.
-#[derive(Args, Default, serde::Deserialize)]
-#[serde(default, deny_unknown_fields)]
+#[derive(Args, Default)]
 #[command(next_help_heading = "Object store (keys: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY)")]
 pub(crate) struct StoreArgs {
     /// URL of the object store [default: AWS] [env: AWS_ENDPOINT_URL]
@@ -31,11 +31,16 @@ pub(crate) struct StoreArgs {
     region: Option<String>,
     /// CA certificate of the object store, PEM, if the system doesn't trust it [env: AWS_CA_BUNDLE]
     #[arg(long, value_name = "FILE")]
-    #[serde(rename = "ca")]
-    pub(crate) store_ca: Option<PathBuf>,
+    store_ca: Option<PathBuf>,
     /// Allow an endpoint that begins with http://
     #[arg(long)]
     allow_http: bool,
+}
+
+impl From<StoreTable> for StoreArgs {
+    fn from(StoreTable { endpoint, region, ca, allow_http }: StoreTable) -> Self {
+        Self { endpoint, region, store_ca: ca, allow_http }
+    }
 }
 
 /// The maximum size of the object store's CA certificates that the cluster stores.

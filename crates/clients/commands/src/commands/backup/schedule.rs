@@ -126,7 +126,7 @@ impl ScheduleSettings {
 }
 
 /// Sets or updates the backup schedule, and warns if its location does not work.
-pub(crate) async fn set_backup_schedule(
+async fn set_backup_schedule(
     client: &Client,
     request: SetBackupScheduleRequest,
 ) -> anyhow::Result<SetBackupScheduleResponse> {

@@ -9,7 +9,10 @@ use strongroom_client::proto::NodeState;
 
 use super::{ChartJob, retry_until_available};
 use crate::{
-    commands::apply::{ApplyPlan, File},
+    commands::{
+        apply::{File, apply_and_list},
+        policy::read_document,
+    },
     environment::Environment,
     output::Output,
 };
@@ -122,10 +125,7 @@ impl ChartJob {
             let removals =
                 self.close_removed_roles(subjects.collect(), &mut settings, &client).await?;
             let file = parse_apply_file(settings)?;
-            ApplyPlan::build(&file, &client, environment, false)
-                .await?
-                .print_and_execute(output)
-                .await?;
+            apply_and_list(&file, &client, environment, output).await?;
             self.finish_account_removals(removals, &client).await.map(Some)
         })
         .await
@@ -148,12 +148,13 @@ impl ChartJob {
             parse_apply_file(settings)?,
             self.administrator_client().await?.with_context(|| self.missing_token_message())?,
         );
-        ApplyPlan::build(&file, &client, environment, false).await?.print_and_execute(output).await
+        apply_and_list(&file, &client, environment, output).await
     }
 }
 
 /// Validates the Helm chart's settings as a file for `strongroom apply`.
 fn parse_apply_file(settings: Value) -> anyhow::Result<File> {
-    let file = serde_json::from_value::<File>(settings)?.validate_and_load(Path::new("/"))?;
+    let file = serde_json::from_value::<File>(settings)?
+        .validate_and_load(Path::new("/"), read_document)?;
     file.refuse_fixed_keys().map(|()| file)
 }

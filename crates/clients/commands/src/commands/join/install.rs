@@ -28,9 +28,10 @@ use super::{
 };
 use crate::{
     commands::{
-        apply::File,
+        apply::read_file,
         health,
         invitation::{self, Invitation},
+        setup::Install,
         tls::{
             self,
             bundle::{
@@ -130,8 +131,8 @@ async fn from_invitation(
     let (node, hosts) = plan_node(args, invitation)?;
     let folder = absolute(CERTIFICATE_DIR);
     let (_, config) = base_config(invitation, &node, &folder, None);
-    let file = args.cluster_file.as_deref().map(File::read).transpose()?;
-    let unsealer = file.and_then(|file| file.install?.unsealer_setting());
+    let file = args.cluster_file.as_deref().map(read_file).transpose()?;
+    let unsealer = file.and_then(|file| Install(file.install?).unsealer_setting());
     let unsealer =
         unsealer.map(|it| ConfigSetting::parse(&it).map_err(anyhow::Error::msg)).transpose()?;
     let config = settings::merge_into_config(&config, unsealer.as_slice())?;

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use serde_json::json;
+use strongroom_admin_workflows::teams::{parse_team_name, require_prefix};
 use strongroom_admin_workflows::{
     application::{self, ApplicationAccessError},
     grants::GrantSelection,
@@ -21,10 +22,7 @@ use crate::{
     commands::{
         access_key::AccessKeyFiles,
         grant,
-        team::{
-            option::{TeamOption, require_prefix, warn_of_prefix},
-            parse_team_name,
-        },
+        team::option::{TeamOption, warn_of_prefix},
     },
     connect::CommandSession,
     context,
@@ -93,7 +91,7 @@ pub(super) async fn disallow_key_access(
     session: &CommandSession,
 ) -> anyhow::Result<()> {
     if let Some(team) = &args.team {
-        require_prefix(team, args.user.trim_start_matches("role/"))?;
+        require_prefix(team, args.user.trim_start_matches("role/")).map_err(anyhow::Error::msg)?;
     }
     let encryption_context_subset = context::to_map(&args.context_subset)?;
     let selection = GrantSelection {

@@ -60,7 +60,7 @@ impl InstallComparison {
         session: &CommandSession,
         caller: &WhoAmIResponse,
     ) -> anyhow::Result<Option<Self>> {
-        let Some(install) = &file.install else { return Ok(None) };
+        let Some(install) = &file.install.clone().map(Install) else { return Ok(None) };
         install.check()?;
         let mut comparison = Self::default();
 

@@ -2,40 +2,28 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    ops::Deref,
     path::Path,
 };
 
 use anyhow::{Context as _, ensure};
-use serde::Deserialize;
+use strongroom_apply_plan::{File, InstallTable};
 use strongroom_base::fields::is_loopback_address;
 
 use crate::{
-    commands::{
-        apply::File,
-        tls::{bracketed, config::DEFAULT_CLIENT_PORT, without_brackets},
-    },
+    commands::tls::{bracketed, config::DEFAULT_CLIENT_PORT, without_brackets},
     shares::choose_threshold,
 };
 
-/// The machines and people of a cluster.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Install {
-    /// The host names of the nodes.
-    pub(super) hosts: Vec<String>,
-    /// A DNS name that has the addresses of all hosts.
-    shared_name: Option<String>,
-    /// The public key of each share holder, or the path of a file with it, by the holder's name.
-    pub(super) holders: BTreeMap<String, String>,
-    /// The number of holders who unseal a node, if it is not a majority.
-    threshold: Option<u32>,
-    /// The names of the administrators. The first one runs the setup.
-    pub(super) administrators: Vec<String>,
-    /// One unsealer, with the keys that it has in a node's configuration.
-    unsealer: Option<toml::Table>,
-    /// Further settings of every node, such as `cluster.region`.
-    #[serde(default)]
-    settings: toml::Table,
+/// The table `[install]`, with what follows from it for the nodes and holders.
+pub(crate) struct Install(pub(crate) InstallTable);
+
+impl Deref for Install {
+    type Target = InstallTable;
+
+    fn deref(&self) -> &InstallTable {
+        &self.0
+    }
 }
 
 impl Install {
@@ -43,11 +31,9 @@ impl Install {
     const SHARED_PORT: u16 = DEFAULT_CLIENT_PORT + 3;
 
     /// Returns the table of a file from which a cluster can be set up.
-    pub(super) fn of(file: &File) -> anyhow::Result<&Self> {
-        let install = file
-            .install
-            .as_ref()
-            .context("the file has no table [install]: see docs/install.md")?;
+    pub(super) fn of(file: &File) -> anyhow::Result<Self> {
+        let table = file.install.clone();
+        let install = Self(table.context("the file has no table [install]: see docs/install.md")?);
         install.check()?;
         let is_trial = install.addresses().iter().all(|address| is_loopback_address(address));
         ensure!(

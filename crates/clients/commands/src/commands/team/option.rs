@@ -3,7 +3,7 @@
 use anyhow::ensure;
 use clap::Args;
 use strongroom_admin_workflows::teams;
-use strongroom_client::proto::Tag;
+
 use strongroom_policy::Team;
 
 use crate::{connect::CommandSession, output::printable};
@@ -11,7 +11,7 @@ use crate::{connect::CommandSession, output::printable};
 #[derive(Args)]
 pub(crate) struct TeamOption {
     /// Create the object in this team, as if the team's lead had created it
-    #[arg(long, value_name = "NAME", value_parser = super::parse_team_name)]
+    #[arg(long, value_name = "NAME", value_parser = teams::parse_team_name)]
     team: Option<Team>,
 }
 
@@ -24,8 +24,9 @@ impl TeamOption {
         name: Option<&str>,
     ) -> anyhow::Result<Option<&Team>> {
         let Some(team) = &self.team else { return Ok(None) };
-        name.map_or(Ok(()), |name| require_prefix(team, name))?;
-        super::fetch_team_policy(&session.client, team).await?;
+        name.map_or(Ok(()), |name| teams::require_prefix(team, name))
+            .map_err(anyhow::Error::msg)?;
+        teams::fetch_team_policy(session, team).await?;
         Ok(Some(team))
     }
 
@@ -51,31 +52,6 @@ impl TeamOption {
     pub(crate) fn boundary(&self, given: String) -> String {
         self.team.as_ref().filter(|_| given.is_empty()).map_or(given, Team::policy_name)
     }
-}
-
-/// Checks that `name` starts with the team's prefix. It is the name of a user, role, group or
-/// policy, or an alias that starts with `alias/`.
-pub(crate) fn require_prefix(team: &Team, name: &str) -> anyhow::Result<()> {
-    let prefix = if name.starts_with("alias/") { team.alias_prefix() } else { team.name_prefix() };
-    ensure!(
-        name.starts_with(&prefix),
-        "in the team {}, {name} must begin with {prefix}",
-        team.name()
-    );
-    Ok(())
-}
-
-/// Adds the team's tag to a key's tags. Fails if they contain a conflicting team tag.
-pub(crate) fn add_team_tag(team: &Team, tags: &mut Vec<Tag>) -> anyhow::Result<()> {
-    let own = Tag { tag_key: Team::TAG.to_owned(), tag_value: team.name().to_owned() };
-    tags.retain(|tag| *tag != own);
-    ensure!(
-        tags.iter().all(|tag| !tag.tag_key.eq_ignore_ascii_case(Team::TAG)),
-        "keys of this team have the tag team={}, and no other of that name",
-        team.name()
-    );
-    tags.push(own);
-    Ok(())
 }
 
 /// Prints the [`teams::warning`] for a name that has a team's prefix but is outside that team.

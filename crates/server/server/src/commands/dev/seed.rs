@@ -7,7 +7,7 @@ use strongroom_client::proto::{
     UpdateAliasRequest,
 };
 use strongroom_commands::{
-    commands::apply::{ApplyPlan, File},
+    commands::apply::{File, apply_quietly},
     environment::Environment,
 };
 
@@ -26,7 +26,7 @@ pub(super) async fn apply_seed_file(
         for (alias, id) in file.key_names() {
             restore_key_and_alias(access, alias, id).await?;
         }
-        ApplyPlan::build(file, client, environment, reuses_names).await?.execute().await
+        apply_quietly(file, client, environment, reuses_names).await
     };
     match applied.await {
         Ok(()) => Ok(fs::write(access.home.seed_digest_path(), &file.digest)?),

@@ -108,6 +108,7 @@ pub(crate) const ALL: &[LongTest] = &[
         affected_by: &[
             "clients/commands",
             "clients/admin-workflows",
+            "clients/apply-plan",
             "foundation/files",
             "server/server/src/commands",
             "docs/tour.md",

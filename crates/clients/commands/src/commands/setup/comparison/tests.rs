@@ -29,7 +29,7 @@ fn description() -> String {
 /// Compares a file with the cluster that [`description`] describes.
 fn compare(text: &str) -> InstallComparison {
     let file: File = toml::from_str(text).unwrap();
-    let install = file.install.as_ref().unwrap();
+    let install = &Install(file.install.clone().unwrap());
     let mut comparison = InstallComparison::default();
 
     let member =

@@ -97,7 +97,7 @@ impl<'a> EmulatorNodes<'a> {
             "--apply: {} must be a file, which a reset can read again",
             path.display()
         );
-        apply::File::read(path)
+        apply::read_file(path)
     }
 
     /// Starts all nodes, and waits until they serve requests.

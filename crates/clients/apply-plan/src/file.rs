@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use anyhow::{Context as _, anyhow, ensure};
@@ -10,16 +10,17 @@ use data_encoding::HEXLOWER;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
+use strongroom_admin_workflows::v1::{KeySpec, KeyUsage, RequiredClaims};
 use strongroom_base::KeyId;
-use strongroom_client::proto::{KeySpec, KeyUsage, RequiredClaims};
 use strongroom_crypto::KeyMaterial;
 use strongroom_files::{digits, pem, text, toml_text};
 use strongroom_policy::PolicyKind;
 
-use crate::commands::{backup::location::StoreArgs, policy};
+/// A function that reads a document to which an apply file refers.
+type DocumentReader = fn(&Path) -> anyhow::Result<String>;
 
 /// The tags of a key, user or role in an apply file: each value by its tag key.
-pub(super) type TagMap = BTreeMap<String, String>;
+pub(crate) type TagMap = BTreeMap<String, String>;
 /// A complete list of policy, group or role names in an apply file, or `None` if the file leaves
 /// that list as it is.
 type OptionalNameSet = Option<BTreeSet<String>>;
@@ -31,28 +32,28 @@ type OptionalNameSet = Option<BTreeSet<String>>;
 pub struct File {
     /// The value of the tag that marks the resources created from this file, so that `--prune` can
     /// find them.
-    pub(super) owner: Option<String>,
+    pub owner: Option<String>,
     /// The team for which the file is applied.
-    pub(super) team: Option<String>,
+    pub team: Option<String>,
     /// The keys, by alias.
-    pub(super) keys: BTreeMap<String, Key>,
+    pub(crate) keys: BTreeMap<String, Key>,
     /// Further aliases in the apply file, each with the name, id or ARN of the key to which it
     /// points.
-    pub(super) aliases: BTreeMap<String, String>,
+    pub(crate) aliases: BTreeMap<String, String>,
     /// The IAM policy documents that the apply file declares, by policy name.
-    pub(super) policies: BTreeMap<String, DocumentSource>,
+    pub(crate) policies: BTreeMap<String, DocumentSource>,
     /// The IAM groups that the apply file declares, by name.
-    pub(super) groups: BTreeMap<String, Group>,
+    pub(crate) groups: BTreeMap<String, Group>,
     /// The users that the apply file declares, by name.
-    pub(super) users: BTreeMap<String, User>,
+    pub(crate) users: BTreeMap<String, User>,
     /// The IAM roles that the apply file declares, by name.
-    pub(super) roles: BTreeMap<String, Role>,
+    pub(crate) roles: BTreeMap<String, Role>,
     /// The OIDC identity providers that the apply file declares, by issuer URL.
-    pub(super) providers: BTreeMap<String, Provider>,
+    pub(crate) providers: BTreeMap<String, Provider>,
     /// The cluster-wide settings that the apply file declares, such as backups and audit retention.
-    pub(super) cluster: Option<Cluster>,
+    pub(crate) cluster: Option<Cluster>,
     /// The machines and people of the cluster. `strongroom apply` only compares them.
-    pub(crate) install: Option<crate::commands::setup::Install>,
+    pub install: Option<InstallTable>,
     /// The SHA-256 of the file's content and of the documents that it refers to, in hexadecimal.
     /// TOML comments don't affect it.
     #[serde(skip)]
@@ -61,7 +62,7 @@ pub struct File {
 
 /// A policy, key set or CA certificate in an apply file: a table, inline JSON or PEM text, or the
 /// path of a file. [`File::validate_and_load`] replaces a path with the file's content.
-pub(super) struct DocumentSource(pub(super) String);
+pub(crate) struct DocumentSource(pub(crate) String);
 
 impl<'de> Deserialize<'de> for DocumentSource {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
@@ -78,9 +79,14 @@ impl<'de> Deserialize<'de> for DocumentSource {
 impl DocumentSource {
     /// Replaces a path with the content of that file, relative to `folder`. With a `kind`, also
     /// checks that the text is a valid policy.
-    fn load(&mut self, folder: &Path, kind: Option<PolicyKind>) -> anyhow::Result<()> {
+    fn load(
+        &mut self,
+        folder: &Path,
+        read: DocumentReader,
+        kind: Option<PolicyKind>,
+    ) -> anyhow::Result<()> {
         if !self.0.trim_start().starts_with('{') && !self.0.contains("-----BEGIN") {
-            self.0 = policy::read_document(&folder.join(&self.0))?;
+            self.0 = read(&folder.join(&self.0))?;
         }
         let parsed =
             kind.map(|kind| strongroom_policy::PolicyDocument::parse(kind, self.0.as_bytes()));
@@ -91,36 +97,36 @@ impl DocumentSource {
 /// A key as an apply file declares it. An existing key keeps the settings that the file omits.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Key {
+pub(crate) struct Key {
     /// The description that `strongroom apply` gives the key.
-    pub(super) description: Option<String>,
+    pub(crate) description: Option<String>,
     /// The key spec in an apply file, such as `RSA_2048`. It can't be changed later.
     spec: Option<String>,
     /// The key usage in an apply file, such as `SIGN_VERIFY`. It can't be changed later.
     usage: Option<String>,
     /// Whether `strongroom apply` creates a multi-Region key. It can't be changed later.
-    pub(super) multi_region: Option<bool>,
+    pub(crate) multi_region: Option<bool>,
     /// Whether `strongroom apply` enables or disables the key.
-    pub(super) enabled: Option<bool>,
+    pub(crate) enabled: Option<bool>,
     /// The key's automatic rotation period in an apply file: 90 to 2560 days, or 0 for no rotation.
-    pub(super) rotation_days: Option<u32>,
+    pub(crate) rotation_days: Option<u32>,
     /// The complete list of the key's tags in an apply file. Other tags are removed.
-    pub(super) tags: Option<TagMap>,
+    pub(crate) tags: Option<TagMap>,
     /// The key policy that `strongroom apply` sets.
-    pub(super) policy: Option<DocumentSource>,
+    pub(crate) policy: Option<DocumentSource>,
     /// A predetermined key id in an apply file, which only a development server accepts.
-    pub(super) id: Option<String>,
+    pub(crate) id: Option<String>,
     /// Predetermined key material in an apply file, as base64 or PEM, which only a development
     /// server accepts.
     material: Option<String>,
     /// The grants that `strongroom apply` creates on the key, by name.
     #[serde(default)]
-    pub(super) grants: BTreeMap<String, super::grants::Grant>,
+    pub(crate) grants: BTreeMap<String, crate::grants::Grant>,
 }
 
 impl Key {
     /// Returns the key spec and the key usage. Each is `Unspecified` if the file omits it.
-    pub(super) fn spec_and_usage(&self) -> anyhow::Result<(KeySpec, KeyUsage)> {
+    pub(crate) fn spec_and_usage(&self) -> anyhow::Result<(KeySpec, KeyUsage)> {
         let name = |name: &Option<String>| name.clone().unwrap_or_else(|| "UNSPECIFIED".to_owned());
         let unknown = |what| format!("there is no such {what}: see `strongroom key create --help`");
         Ok((
@@ -133,7 +139,7 @@ impl Key {
 
     /// Parses and validates the predetermined id and key material that an apply file gives a key on
     /// a development server.
-    pub(super) fn fixed_id_and_material(&self) -> anyhow::Result<FixedKey> {
+    pub(crate) fn fixed_id_and_material(&self) -> anyhow::Result<FixedKey> {
         let id = self
             .id
             .as_ref()
@@ -165,68 +171,68 @@ pub type FixedKey = (Option<KeyId>, Option<KeyMaterial>);
 /// A group as an apply file declares it.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Group {
+pub(crate) struct Group {
     /// The complete list of the policies that `strongroom apply` attaches to the group.
-    pub(super) policies: OptionalNameSet,
+    pub(crate) policies: OptionalNameSet,
 }
 
 /// A user as an apply file declares it.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct User {
+pub(crate) struct User {
     /// The complete list of the policies that `strongroom apply` attaches to the user.
-    pub(super) policies: OptionalNameSet,
+    pub(crate) policies: OptionalNameSet,
     /// The name of the policy that `strongroom apply` sets as the user's permissions boundary, or
     /// empty to remove it.
-    pub(super) boundary: Option<String>,
+    pub(crate) boundary: Option<String>,
     /// The complete list of the user's tags in an apply file. Other tags are removed.
-    pub(super) tags: Option<TagMap>,
+    pub(crate) tags: Option<TagMap>,
     /// The complete list of the groups in which `strongroom apply` puts the user.
-    pub(super) groups: OptionalNameSet,
+    pub(crate) groups: OptionalNameSet,
     /// The complete list of the fixed roles, such as `auditor`, that `strongroom apply` attaches to
     /// the user.
-    pub(super) roles: OptionalNameSet,
+    pub(crate) roles: OptionalNameSet,
     /// Whether `strongroom apply` lets the user sign in with a client certificate.
-    pub(super) certificate_login: Option<bool>,
+    pub(crate) certificate_login: Option<bool>,
 }
 
 /// An IAM role as an apply file declares it.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Role {
+pub(crate) struct Role {
     /// The complete list of the policies that `strongroom apply` attaches to the role.
-    pub(super) policies: OptionalNameSet,
+    pub(crate) policies: OptionalNameSet,
     /// The name of the policy that `strongroom apply` sets as the role's permissions boundary, or
     /// empty to remove it.
-    pub(super) boundary: Option<String>,
+    pub(crate) boundary: Option<String>,
     /// The complete list of the role's tags in an apply file. Other tags are removed.
-    pub(super) tags: Option<TagMap>,
+    pub(crate) tags: Option<TagMap>,
     /// The role's trust policy in an apply file, which says who may assume the role.
-    pub(super) trust: DocumentSource,
+    pub(crate) trust: DocumentSource,
     /// The description that `strongroom apply` gives the role.
-    pub(super) description: Option<String>,
+    pub(crate) description: Option<String>,
     /// The maximum duration of the role's sessions in an apply file, from `1h` to `12h`.
-    pub(super) max_session: Option<String>,
+    pub(crate) max_session: Option<String>,
 }
 
 /// An OIDC identity provider as an apply file declares it.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Provider {
+pub(crate) struct Provider {
     /// The audiences for which the identity provider's tokens are accepted.
-    pub(super) audiences: BTreeSet<String>,
+    pub(crate) audiences: BTreeSet<String>,
     /// The identity provider's public signing keys, as a JSON key set.
-    pub(super) keys: Option<DocumentSource>,
+    pub(crate) keys: Option<DocumentSource>,
     /// The CA certificates, as PEM, with which nodes verify the identity provider's TLS
     /// certificate.
-    pub(super) ca: Option<DocumentSource>,
+    pub(crate) ca: Option<DocumentSource>,
     /// The complete list of the claims without which a token is refused.
-    pub(super) required_claims: OptionalNameSet,
+    pub(crate) required_claims: OptionalNameSet,
 }
 
 impl Provider {
     /// Returns the required claims as requests have them, or `None` if the file omits them.
-    pub(super) fn required_claims(&self) -> Option<RequiredClaims> {
+    pub(crate) fn required_claims(&self) -> Option<RequiredClaims> {
         self.required_claims.clone().map(|all| RequiredClaims { names: Vec::from_iter(all) })
     }
 }
@@ -234,80 +240,111 @@ impl Provider {
 /// The cluster-wide settings in an apply file.
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Cluster {
+pub(crate) struct Cluster {
     /// Whether `strongroom apply` turns the approval rule on or off, by which changes need a second
     /// person.
-    pub(super) second_person: Option<bool>,
+    pub(crate) second_person: Option<bool>,
     /// The backup schedule that `strongroom apply` sets.
-    pub(super) backups: Option<Backups>,
+    pub(crate) backups: Option<Backups>,
     /// The location to which `strongroom apply` has the audit log archived.
-    pub(super) audit_archive: Option<Archive>,
+    pub(crate) audit_archive: Option<Archive>,
     /// The limits that `strongroom apply` sets on the audit log's age and size.
-    pub(super) audit_retention: Option<Retention>,
+    pub(crate) audit_retention: Option<Retention>,
     /// The reason for accepting each risk, by the risk's id.
-    pub(super) accepted_risks: Option<BTreeMap<String, String>>,
+    pub(crate) accepted_risks: Option<BTreeMap<String, String>>,
 }
 
 /// The backup schedule in an apply file.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Backups {
+pub(crate) struct Backups {
     /// The backup location: a directory, or `s3://BUCKET/PREFIX`.
-    pub(super) destination: String,
+    pub(crate) destination: String,
     /// The endpoint, region and CA of the object store, if the backups go to S3.
     #[serde(default)]
-    pub(super) store: StoreArgs,
+    pub(crate) store: StoreTable,
     /// The time between two scheduled backups, such as `24h`.
-    pub(super) every: Option<String>,
+    pub(crate) every: Option<String>,
     /// The number of scheduled backups to keep.
-    pub(super) keep: Option<u32>,
+    pub(crate) keep: Option<u32>,
     /// Whether the cluster also backs up its log continuously, for point-in-time restores.
-    pub(super) continuous: Option<bool>,
+    pub(crate) continuous: Option<bool>,
     /// Whether new key material is held back until continuous backup has copied it to the backup
     /// location.
-    pub(super) hold_new_material: Option<bool>,
+    pub(crate) hold_new_material: Option<bool>,
     /// The minimum time for which the log of continuous backup is kept.
-    pub(super) keep_log: Option<String>,
+    pub(crate) keep_log: Option<String>,
 }
 
 /// The location of the audit archive in an apply file.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Archive {
+pub(crate) struct Archive {
     /// Where the audit log is archived: a directory, or `s3://BUCKET/PREFIX`.
-    pub(super) destination: String,
+    pub(crate) destination: String,
     /// The endpoint, region and CA of the object store, if the audit archive is in S3.
     #[serde(default)]
-    pub(super) store: StoreArgs,
+    pub(crate) store: StoreTable,
 }
 
 /// The retention limits of the audit log in an apply file.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Retention {
+pub(crate) struct Retention {
     /// How long the nodes keep audit events, such as `90d`.
-    pub(super) max_age: Option<String>,
+    pub(crate) max_age: Option<String>,
     /// How much of the audit log the nodes keep, such as `4GiB`.
-    pub(super) max_size: Option<String>,
+    pub(crate) max_size: Option<String>,
     /// Whether audit events beyond the limits are deleted even if they could not be archived.
     #[serde(default)]
-    pub(super) discard_if_archive_fails: bool,
+    pub(crate) discard_if_archive_fails: bool,
+}
+
+/// How an object store is reached, as the flags of the same names say it.
+#[derive(Clone, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct StoreTable {
+    pub endpoint: Option<String>,
+    pub region: Option<String>,
+    pub ca: Option<PathBuf>,
+    pub allow_http: bool,
+}
+
+/// The machines and people of a cluster.
+#[derive(Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct InstallTable {
+    /// The host names of the nodes.
+    pub hosts: Vec<String>,
+    /// A DNS name that has the addresses of all hosts.
+    pub shared_name: Option<String>,
+    /// The public key of each share holder, or the path of a file with it, by the holder's name.
+    pub holders: BTreeMap<String, String>,
+    /// The number of holders who unseal a node, if it is not a majority.
+    pub threshold: Option<u32>,
+    /// The names of the administrators. The first one runs the setup.
+    pub administrators: Vec<String>,
+    /// One unsealer, with the keys that it has in a node's configuration.
+    pub unsealer: Option<toml::Table>,
+    /// Further settings of every node, such as `cluster.region`.
+    #[serde(default)]
+    pub settings: toml::Table,
 }
 
 /// Adds the prefix `alias/` to a key's name from an apply file, unless it has it.
-pub(super) fn full_alias_name(name: &str) -> String {
+pub(crate) fn full_alias_name(name: &str) -> String {
     format!("alias/{}", name.strip_prefix("alias/").unwrap_or(name))
 }
 
 /// Returns the prefix of the client (idempotency) tokens that are used to create the key with this
 /// name.
-pub(super) fn client_token_prefix(name: &str) -> String {
+pub(crate) fn client_token_prefix(name: &str) -> String {
     format!("apply-{}", HEXLOWER.encode(&Sha256::digest(full_alias_name(name))))
 }
 
 impl File {
     /// Returns the settings that let a node write to the file's directories for backups and the archive.
-    pub(crate) fn directory_settings(&self) -> Vec<String> {
+    pub fn directory_settings(&self) -> Vec<String> {
         let Some(cluster) = &self.cluster else { return Vec::new() };
         let destinations = [
             ("backup", cluster.backups.as_ref().map(|it| &it.destination)),
@@ -321,7 +358,7 @@ impl File {
     }
 
     /// Returns whether the file has a backup schedule, or accepts the risk of having none.
-    pub(crate) fn decides_about_backups(&self) -> bool {
+    pub fn decides_about_backups(&self) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| {
             let mut accepted = cluster.accepted_risks.iter().flat_map(BTreeMap::keys);
             cluster.backups.is_some()
@@ -330,37 +367,30 @@ impl File {
     }
 
     /// Returns whether the file's table `users` gives this user the fixed role `administrator`.
-    pub(crate) fn declares_administrator(&self, name: &str) -> bool {
+    pub fn declares_administrator(&self, name: &str) -> bool {
         let roles = self.users.get(name).and_then(|user| user.roles.as_ref());
         roles.is_some_and(|roles| roles.contains("administrator"))
     }
 
-    /// Reads and validates an apply file in TOML or JSON, and loads the documents that it refers
-    /// to.
-    pub fn read(path: &Path) -> anyhow::Result<Self> {
-        let bytes = crate::bytes::read_from(path, "file", 16 << 20)?;
-        let read = || {
-            let text = text::decode(&bytes)?;
-            ensure!(!text.trim().is_empty(), "it is empty");
-            ensure!(
-                path.extension().is_none_or(|it| it != "yaml" && it != "yml")
-                    || text.trim_start().starts_with('{'),
-                "it must be TOML or JSON"
-            );
-            let file = match text.trim_start().starts_with('{') {
-                true => super::unique_keys::parse_json_rejecting_duplicates(&text)
-                    .map_err(|error| anyhow!(toml_text::shorten(&error.to_string()))),
-                false => toml_text::parse_with(&text, |it| toml::from_str(it))
-                    .map_err(anyhow::Error::from),
-            };
-            let file = file.map_err(|error| match text::find_lookalike_char(&text) {
-                Some(lookalike) => anyhow!("{error}\n{lookalike}"),
-                None => error,
-            });
-            let file = Self::validate_and_load(file?, path.parent().unwrap_or(path))?;
-            anyhow::Ok(Self { digest: file.compute_digest(&text), ..file })
+    /// Parses and validates the TOML or JSON of the file at `path`, and loads the documents that it
+    /// refers to.
+    pub fn parse(text: &str, path: &Path, read: DocumentReader) -> anyhow::Result<Self> {
+        ensure!(!text.trim().is_empty(), "it is empty");
+        let file = if text.trim_start().starts_with('{') {
+            crate::unique_keys::parse_json_rejecting_duplicates(text)
+                .map_err(|error| anyhow!(toml_text::shorten(&error.to_string())))
+        } else {
+            let is_yaml =
+                path.extension().is_some_and(|ending| ending == "yaml" || ending == "yml");
+            ensure!(!is_yaml, "it must be TOML or JSON");
+            toml_text::parse_with(text, |it| toml::from_str(it)).map_err(anyhow::Error::from)
         };
-        read().with_context(|| format!("in {}", path.display()))
+        let file = file.map_err(|error| match text::find_lookalike_char(text) {
+            Some(lookalike) => anyhow!("{error}\n{lookalike}"),
+            None => error,
+        });
+        let file = Self::validate_and_load(file?, path.parent().unwrap_or(path), read)?;
+        Ok(Self { digest: file.compute_digest(text), ..file })
     }
 
     /// Hashes the apply file without its TOML comments, together with the documents that it refers
@@ -379,7 +409,11 @@ impl File {
 
     /// Validates the parsed file, and loads the documents that it refers to by paths relative to
     /// `folder`.
-    pub(crate) fn validate_and_load(mut self, folder: &Path) -> anyhow::Result<Self> {
+    pub fn validate_and_load(
+        mut self,
+        folder: &Path,
+        read: DocumentReader,
+    ) -> anyhow::Result<Self> {
         let mut aliases = BTreeSet::new();
         for name in self.keys.keys().chain(self.aliases.keys()) {
             let fits = |c: char| c.is_ascii_alphanumeric() || "/_-".contains(c);
@@ -396,8 +430,10 @@ impl File {
             ensure!(aliases.insert(alias), "the alias {name} is there twice");
         }
         for (name, key) in &mut self.keys {
-            let loaded =
-                key.policy.iter_mut().try_for_each(|it| it.load(folder, Some(PolicyKind::Key)));
+            let loaded = key
+                .policy
+                .iter_mut()
+                .try_for_each(|it| it.load(folder, read, Some(PolicyKind::Key)));
             let rotates =
                 key.rotation_days.is_none_or(|days| days == 0 || (90..=2560).contains(&days));
             ensure!(rotates, "key {name}: rotation_days must be from 90 to 2560, or 0 for none");
@@ -405,31 +441,31 @@ impl File {
         }
         for (name, policy) in &mut self.policies {
             policy
-                .load(folder, Some(PolicyKind::Managed))
+                .load(folder, read, Some(PolicyKind::Managed))
                 .with_context(|| format!("policy {name}"))?;
         }
         for (name, role) in &mut self.roles {
             role.trust
-                .load(folder, Some(PolicyKind::Trust))
+                .load(folder, read, Some(PolicyKind::Trust))
                 .with_context(|| format!("role {name}"))?;
         }
         for (url, provider) in &mut self.providers {
             let mut documents = provider.keys.iter_mut().chain(&mut provider.ca);
             documents
-                .try_for_each(|it| it.load(folder, None))
+                .try_for_each(|it| it.load(folder, read, None))
                 .with_context(|| format!("provider {url}"))?;
         }
         let Some(cluster) = &mut self.cluster else { return Ok(self) };
         let stores = cluster.backups.iter_mut().map(|it| &mut it.store);
         for store in stores.chain(cluster.audit_archive.iter_mut().map(|it| &mut it.store)) {
-            store.store_ca = store.store_ca.take().map(|path| folder.join(path));
+            store.ca = store.ca.take().map(|path| folder.join(path));
         }
         Ok(self)
     }
 
     /// Refuses a file that sets a key's `id` or `material`, which only a development server
     /// accepts.
-    pub(crate) fn refuse_fixed_keys(&self) -> anyhow::Result<()> {
+    pub fn refuse_fixed_keys(&self) -> anyhow::Result<()> {
         match self.keys.iter().find(|(_, key)| key.id.is_some() || key.material.is_some()) {
             Some((name, _)) => Err(anyhow!(
                 "key {name}: only `strongroom dev --apply` takes `id` and `material`. A cluster makes its own, or see \
@@ -452,6 +488,11 @@ impl File {
             };
             key.id = Some(id.to_string());
         }
+    }
+
+    /// Returns the name that a grant from the file has in the cluster: `apply:<owner>:<name>`.
+    pub(crate) fn grant_name(&self, name: &str) -> String {
+        format!("apply:{}:{name}", self.owner.as_deref().unwrap_or_default())
     }
 
     /// Returns the alias of each key, with its id if the file sets one.

@@ -2,17 +2,14 @@
 //! restore counts as different from the file.
 
 use anyhow::ensure;
-use strongroom_admin_workflows::units::{parse_hours, parse_keep_log_hours};
-use strongroom_base::fields::{RISK_NO_BACKUPS, RISK_REASON_RULE, is_risk_reason};
-use strongroom_client::proto::*;
-
-use super::{ApplyPlan, changed_value, file::Cluster};
-use crate::{
-    commands::{audit::retention::parse_size, backup::schedule},
-    connect::on_first_available_node,
-    environment::Environment,
-    times::span_seconds,
+use bytesize::ByteSize;
+use strongroom_admin_workflows::{
+    units::{parse_hours, parse_keep_log_hours, parse_size, span_seconds, span_text},
+    v1::*,
 };
+use strongroom_base::fields::{RISK_NO_BACKUPS, RISK_REASON_RULE, is_risk_reason};
+
+use crate::{Action, ApplyHost, ApplyPlan, differences::changed_value, file::Cluster};
 
 /// Returns the object store settings that the cluster reports, which is everything except the
 /// secret key.
@@ -30,21 +27,18 @@ fn parse_setting<T, E: ToString>(
     text.map(parse).transpose().map_err(|error| anyhow::anyhow!("{key}: {}", error.to_string()))
 }
 
-impl ApplyPlan<'_> {
+impl<H: ApplyHost> ApplyPlan<'_, H> {
     /// Plans turning the second-person rule on or off.
-    pub(super) async fn plan_approval_rule(&mut self, cluster: &Cluster) -> anyhow::Result<()> {
-        let client = self.client;
+    pub(crate) async fn plan_approval_rule(&mut self, cluster: &Cluster) -> anyhow::Result<()> {
+        let host = self.host;
         "cluster".clone_into(&mut self.subject);
         if cluster.second_person.is_some() {
-            let current = client.list_pending_changes(ListPendingChangesRequest {}).await?;
+            let current = host.call(ListPendingChangesRequest {}).await?;
             if let Some(&required) =
                 changed_value(cluster.second_person.as_ref(), &current.required)
             {
                 let request = SetApprovalRuleRequest { required, valid_hours: current.valid_hours };
-                self.add_change(
-                    format!("second_person → {required}"),
-                    client.set_approval_rule(request),
-                );
+                self.add_change(format!("second_person → {required}"), request);
             }
         }
         Ok(())
@@ -52,14 +46,14 @@ impl ApplyPlan<'_> {
 
     /// Returns the requests that accept or reopen risks. Only the reasons are compared, so that a run
     /// does not extend an existing acceptance to new users.
-    pub(super) async fn compare_risks(
+    pub(crate) async fn compare_risks(
         &mut self,
         cluster: &Cluster,
         sets_schedule: bool,
     ) -> anyhow::Result<Vec<AcceptRiskRequest>> {
         let Some(wanted) = &cluster.accepted_risks else { return Ok(Vec::new()) };
         "cluster.accepted_risks".clone_into(&mut self.subject);
-        let risks = self.client.list_risks(ListRisksRequest {}).await?.risks;
+        let risks = self.host.call(ListRisksRequest {}).await?.risks;
         let ids: Vec<_> = risks.iter().map(|risk| risk.id.as_str()).collect();
         for (id, reason) in wanted {
             ensure!(ids.contains(&id.as_str()), "{id} is none of the risks: {}", ids.join(", "));
@@ -77,30 +71,20 @@ impl ApplyPlan<'_> {
     }
 
     /// Plans the requests of [`Self::compare_risks`].
-    pub(super) fn plan_risks(&mut self, requests: Vec<AcceptRiskRequest>) {
+    pub(crate) fn plan_risks(&mut self, requests: Vec<AcceptRiskRequest>) {
         "cluster.accepted_risks".clone_into(&mut self.subject);
         for request in requests {
             let verb = if request.withdraw { "reopen" } else { "accept" };
-            self.add_change(
-                format!("{verb} {}", request.risk_id),
-                self.client.accept_risk(request),
-            );
+            self.add_change(format!("{verb} {}", request.risk_id), request);
         }
     }
 
     /// Plans setting the backup schedule, if it differs from the file's, is suspended, or has never
     /// worked. Returns whether it does.
-    pub(super) async fn plan_backup_schedule(
-        &mut self,
-        cluster: &Cluster,
-        environment: &Environment,
-    ) -> anyhow::Result<bool> {
-        let (client, Some(backups)) = (self.client, &cluster.backups) else { return Ok(false) };
+    pub(crate) async fn plan_backup_schedule(&mut self, cluster: &Cluster) -> anyhow::Result<bool> {
+        let (host, Some(backups)) = (self.host, &cluster.backups) else { return Ok(false) };
         "cluster.backups".clone_into(&mut self.subject);
-        let response = on_first_available_node(client, async |node| {
-            node.get_backup_schedule(GetBackupScheduleRequest::default()).await
-        })
-        .await?;
+        let response = host.call(GetBackupScheduleRequest::default()).await?;
         let current = response.schedule.as_ref();
         let was_continuous = current.map(BackupSchedule::continuous);
         let continuous = backups.continuous.or(was_continuous).unwrap_or(true);
@@ -113,7 +97,7 @@ impl ApplyPlan<'_> {
                 .unwrap_or(24),
             keep: backups.keep.or(current.map(|it| it.keep)).unwrap_or(30),
             destination: backups.destination.clone(),
-            object_store: backups.store.object_store_for(&backups.destination, environment)?,
+            object_store: host.object_store(&backups.destination, &backups.store)?,
             continuous: Some(continuous),
             hold_new_material: backups
                 .hold_new_material
@@ -162,31 +146,22 @@ impl ApplyPlan<'_> {
         } else {
             SetBackupScheduleRequest { schedule: Some(wanted), ..<_>::default() }
         };
-        self.add_change(format!("{before} → {after}"), async move {
-            schedule::set_backup_schedule(client, request).await?;
-            if waits {
-                schedule::wait_until_restorable(client).await?;
-            }
-            anyhow::Ok(())
-        });
+        let mut actions = vec![Action::from(request)];
+        actions.extend(waits.then_some(Action::WaitUntilRestorable));
+        self.add_actions(format!("{before} → {after}"), actions);
         Ok(true)
     }
 
     /// Plans the audit archive and the audit retention. The archive comes first, because without it
     /// the retention would delete events permanently.
-    pub(super) async fn plan_audit_settings(
-        &mut self,
-        cluster: &Cluster,
-        environment: &Environment,
-    ) -> anyhow::Result<()> {
+    pub(crate) async fn plan_audit_settings(&mut self, cluster: &Cluster) -> anyhow::Result<()> {
         if cluster.audit_archive.is_none() && cluster.audit_retention.is_none() {
             return Ok(());
         }
         "cluster.audit_archive".clone_into(&mut self.subject);
-        let (client, current) =
-            (self.client, self.client.get_audit_settings(GetAuditSettingsRequest {}).await?);
+        let current = self.host.call(GetAuditSettingsRequest {}).await?;
         if let Some(archive) = &cluster.audit_archive {
-            let object_store = archive.store.object_store_for(&archive.destination, environment)?;
+            let object_store = self.host.object_store(&archive.destination, &archive.store)?;
             let wanted = AuditArchive { destination: archive.destination.clone(), object_store };
             let is_same = |it: &AuditArchive| {
                 it.destination == wanted.destination
@@ -205,17 +180,7 @@ impl ApplyPlan<'_> {
                     current.archive.as_ref().map_or("none", |it| &it.destination),
                     wanted.destination
                 );
-                self.add_change(
-                    change,
-                    on_first_available_node(client, move |node| {
-                        let archive = Some(wanted.clone());
-                        async move {
-                            let set =
-                                node.set_audit_archive(SetAuditArchiveRequest { archive }).await;
-                            set.inspect(|set| schedule::warn_of_unusable_location(&set.problem))
-                        }
-                    }),
-                );
+                self.add_change(change, SetAuditArchiveRequest { archive: Some(wanted) });
             }
         }
         let Some(retention) = &cluster.audit_retention else { return Ok(()) };
@@ -232,8 +197,8 @@ impl ApplyPlan<'_> {
             let text = |it: AuditRetention| {
                 let parts = [
                     (it.max_age_seconds > 0)
-                        .then(|| crate::times::span_text(it.max_age_seconds.saturating_mul(1000))),
-                    (it.max_bytes > 0).then(|| indicatif::HumanBytes(it.max_bytes).to_string()),
+                        .then(|| span_text(it.max_age_seconds.saturating_mul(1000))),
+                    (it.max_bytes > 0).then(|| format!("{:.2}", ByteSize(it.max_bytes))),
                     it.discard_unarchived.then(|| "discard if the archive fails".to_owned()),
                 ];
                 parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
@@ -248,10 +213,7 @@ impl ApplyPlan<'_> {
             );
             self.add_change(
                 change,
-                client.set_audit_retention(SetAuditRetentionRequest {
-                    retention: Some(wanted),
-                    use_default: false,
-                }),
+                SetAuditRetentionRequest { retention: Some(wanted), use_default: false },
             );
         }
         Ok(())

@@ -1,77 +1,66 @@
 //! Planning of the changes to the keys and aliases of an apply file.
 
-use std::{cell::OnceCell, collections::BTreeMap, rc::Rc};
+use std::collections::BTreeMap;
 
 use anyhow::{Context as _, ensure};
 use futures::StreamExt as _;
-use strongroom_admin_workflows::teams;
-use strongroom_client::{Client, Error, proto::*};
+use strongroom_admin_workflows::{pages::list_all, teams, v1::*};
 
-use super::{
-    ApplyPlan, canonical_json, changed_value,
-    file::{File, Key, full_alias_name},
-    grants::list_all_grants,
-    none_if_not_found,
-    reads::read_in_groups,
-    tag_difference, tags_text,
+use crate::{
+    Action, ApplyHost, ApplyPlan,
+    differences::{canonical_json, changed_value, tag_difference, tags_text},
+    file::{File, Key, client_token_prefix, full_alias_name},
+    reads::{find, read_in_groups},
 };
-use crate::names;
 
-/// A shared handle to a key's id. For a key that the plan creates, the id is filled in when that
-/// change is made.
-#[derive(Clone, Default)]
-pub(super) struct DeferredKeyId(Rc<OnceCell<String>>);
+/// A key that changes of the plan concern.
+#[derive(Clone)]
+pub(crate) enum PlannedKey {
+    /// The cluster has the key with this id.
+    Existing(String),
+    /// The change at this position of the plan creates the key.
+    CreatedBy(usize),
+}
 
-impl DeferredKeyId {
-    fn for_existing_key(id: String) -> Self {
-        Self(Rc::new(id.into()))
-    }
-
-    /// Returns the key's id, or an empty string if the plan has not created the key yet.
-    pub(super) fn text(&self) -> String {
-        self.0.get().cloned().unwrap_or_default()
+impl PlannedKey {
+    /// Returns the key's id as a request has it, which is empty until the key exists.
+    pub(crate) fn id(&self) -> String {
+        match self {
+            Self::Existing(id) => id.clone(),
+            Self::CreatedBy(_) => String::new(),
+        }
     }
 }
 
-/// Adds a change to the plan whose request takes its `key_id` from a deferred id when the change is
-/// made.
-macro_rules! on_key {
-    ($plan:ident, $id:ident, $change:expr, $call:ident($request:ident { $($fields:tt)* })) => {{
-        let (client, id) = ($plan.client, $id.clone());
-        $plan.add_change($change, async move { client.$call($request { key_id: id.text(), $($fields)* }).await });
-    }};
-}
-
-pub(super) async fn describe_key_if_exists(
-    client: &Client,
+pub(crate) async fn describe_key_if_exists(
+    host: &impl ApplyHost,
     key_id: String,
-) -> Result<Option<KeyMetadata>, Error> {
-    Ok(none_if_not_found(client.describe_key(DescribeKeyRequest { key_id }).await)?
-        .and_then(|it| it.key_metadata))
+) -> anyhow::Result<Option<KeyMetadata>> {
+    Ok(find(host, DescribeKeyRequest { key_id }).await?.and_then(|it| it.key_metadata))
 }
 
 /// What the cluster has for a key of the file. A property is read only if the plan needs it.
-pub(super) struct ExistingKey {
-    pub(super) metadata: KeyMetadata,
+pub(crate) struct ExistingKey {
+    pub(crate) metadata: KeyMetadata,
     /// Whether the key was found by its alias, and not only by the id in the file.
     has_alias: bool,
     tags: Vec<Tag>,
     policy: String,
     /// The days between automatic rotations, or 0 if there are none.
     rotation_days: u32,
-    pub(super) grants: Vec<GrantListEntry>,
+    pub(crate) grants: Vec<GrantListEntry>,
 }
 
 impl ExistingKey {
     async fn read(
-        client: &Client,
+        host: &impl ApplyHost,
         (name, key): (&str, &Key),
         is_for_team: bool,
-    ) -> Result<Option<Self>, Error> {
-        let by_alias = describe_key_if_exists(client, full_alias_name(name)).await?;
+    ) -> anyhow::Result<Option<Self>> {
+        let by_alias = describe_key_if_exists(host, full_alias_name(name)).await?;
         let has_alias = by_alias.is_some();
         let found = match (by_alias, &key.id) {
-            (None, Some(id)) => describe_key_if_exists(client, id.clone()).await?,
+            (None, Some(id)) => describe_key_if_exists(host, id.clone()).await?,
             (found, _) => found,
         };
         let Some(metadata) = found else { return Ok(None) };
@@ -79,20 +68,21 @@ impl ExistingKey {
         let (mut tags, mut policy, mut rotation_days, mut grants) = Default::default();
         if key.tags.is_some() || is_for_team {
             let request = ListResourceTagsRequest { key_id: key_id(), limit: 50, ..<_>::default() };
-            tags = client.list_resource_tags(request).await?.tags;
+            tags = host.call(request).await?.tags;
         }
         if key.policy.is_some() {
-            policy = client.get_key_policy(GetKeyPolicyRequest { key_id: key_id() }).await?.policy;
+            policy = host.call(GetKeyPolicyRequest { key_id: key_id() }).await?.policy;
         }
         if key.rotation_days.is_some() {
             let request = GetKeyRotationStatusRequest { key_id: key_id() };
-            let status = client.get_key_rotation_status(request).await?;
+            let status = host.call(request).await?;
             if status.key_rotation_enabled {
                 rotation_days = status.rotation_period_in_days;
             }
         }
         if !key.grants.is_empty() {
-            grants = list_all_grants(client, &metadata.key_id).await?;
+            grants =
+                list_all(host, ListGrantsRequest { key_id: key_id(), ..<_>::default() }).await?;
         }
         Ok(Some(Self { metadata, has_alias, tags, policy, rotation_days, grants }))
     }
@@ -101,7 +91,7 @@ impl ExistingKey {
 /// Refuses an existing key whose immutable properties differ from the file's, or which is scheduled
 /// for deletion.
 async fn check_immutable_properties(
-    client: &Client,
+    host: &impl ApplyHost,
     key: &Key,
     current: &KeyMetadata,
 ) -> anyhow::Result<()> {
@@ -109,7 +99,7 @@ async fn check_immutable_properties(
     let is_same_material = match material {
         // A key that is waiting for imported material has no material to compare.
         Some(material) if !current.current_key_material_id.is_empty() => {
-            material.id().to_string() == first_material_id(client, current).await?
+            material.id().to_string() == first_material_id(host, current).await?
         }
         _ => true,
     };
@@ -135,7 +125,7 @@ async fn check_immutable_properties(
 
 /// Returns the material id of a key's first version, for comparison with the material in an apply
 /// file.
-async fn first_material_id(client: &Client, key: &KeyMetadata) -> anyhow::Result<String> {
+async fn first_material_id(host: &impl ApplyHost, key: &KeyMetadata) -> anyhow::Result<String> {
     if key.current_version == 1 {
         return Ok(key.current_key_material_id.clone());
     }
@@ -145,20 +135,20 @@ async fn first_material_id(client: &Client, key: &KeyMetadata) -> anyhow::Result
         limit: 1,
         marker: String::new(),
     };
-    let first = client.list_key_rotations(request).await?.rotations.pop();
+    let first = host.call(request).await?.rotations.pop();
     Ok(first.context("the server sent no version")?.key_material_id)
 }
 
-impl<'a> ApplyPlan<'a> {
+impl<'a, H: ApplyHost> ApplyPlan<'a, H> {
     /// Plans the changes to all keys in the file, and then to its further aliases.
-    pub(super) async fn plan_keys(&mut self, file: &'a File) -> anyhow::Result<()> {
-        let client = self.client;
+    pub(crate) async fn plan_keys(&mut self, file: &'a File) -> anyhow::Result<()> {
+        let host = self.host;
         let mut ids = BTreeMap::new();
         let mut names_by_id = BTreeMap::new();
         self.check_grantees(file).await;
         let is_for_team = self.team.is_some();
         let mut keys = read_in_groups(&file.keys, |(name, key)| async move {
-            (name, key, ExistingKey::read(client, (name, key), is_for_team).await)
+            (name, key, ExistingKey::read(host, (name, key), is_for_team).await)
         });
         while let Some((name, key, current)) = keys.next().await {
             self.subject = format!("key {}", full_alias_name(name));
@@ -174,7 +164,7 @@ impl<'a> ApplyPlan<'a> {
             let is_changed = self.changes.len() > planned;
             if current.is_some()
                 && let Some((other, is_other_changed)) =
-                    names_by_id.insert(id.text(), (name, is_changed))
+                    names_by_id.insert(id.id(), (name, is_changed))
             {
                 let advice = format!(
                     "{name} is the same key as {other}: move its alias back, or list one of them under [aliases]"
@@ -182,7 +172,7 @@ impl<'a> ApplyPlan<'a> {
                 // Two entries of the file resolve to one key, so a change could hit a key that it
                 // was not meant for.
                 ensure!(!is_changed && !is_other_changed, advice);
-                eprintln!("warning: {}", crate::output::printable(&advice));
+                self.host.warn(&advice);
             }
             ids.insert(full_alias_name(name), id);
         }
@@ -194,7 +184,7 @@ impl<'a> ApplyPlan<'a> {
                     let is_id = target.starts_with("arn:")
                         || target.parse::<strongroom_base::KeyId>().is_ok();
                     let key = describe_key_if_exists(
-                        client,
+                        host,
                         if is_id { target.clone() } else { full_alias_name(target) },
                     )
                     .await?;
@@ -205,7 +195,7 @@ impl<'a> ApplyPlan<'a> {
                             .any(|it| full_alias_name(it) == full_alias_name(target)),
                         "it must name a key, not another alias of the file"
                     );
-                    DeferredKeyId::for_existing_key(
+                    PlannedKey::Existing(
                         key.with_context(|| {
                             format!("neither the file nor the cluster has the key {target}")
                         })?
@@ -213,26 +203,28 @@ impl<'a> ApplyPlan<'a> {
                     )
                 }
             };
-            let current = describe_key_if_exists(client, full_alias_name(name)).await?;
-            for key_id in id.0.get().into_iter().chain(current.as_ref().map(|key| &key.key_id)) {
+            let current = describe_key_if_exists(host, full_alias_name(name)).await?;
+            if let PlannedKey::Existing(key_id) = &id {
                 self.require_team_key(key_id).await?;
+            }
+            if let Some(current) = &current {
+                self.require_team_key(&current.key_id).await?;
             }
             self.plan_alias(name, current.as_ref(), &id, target);
         }
         Ok(())
     }
 
-    /// Plans the creation of a key that the cluster lacks, and returns a handle to its future id.
-    async fn plan_new_key(&mut self, name: &'a str, key: &Key) -> anyhow::Result<DeferredKeyId> {
-        let ((spec, usage), client, id) =
-            (key.spec_and_usage()?, self.client, DeferredKeyId::default());
+    /// Plans the creation of a key that the cluster lacks.
+    async fn plan_new_key(&mut self, name: &str, key: &Key) -> anyhow::Result<PlannedKey> {
+        let (spec, usage) = key.spec_and_usage()?;
         let is_symmetric = matches!(spec, KeySpec::Unspecified | KeySpec::SymmetricDefault);
         ensure!(is_symmetric || usage != KeyUsage::Unspecified, "its spec needs a usage");
         ensure!(
             is_symmetric || key.rotation_days.unwrap_or(0) == 0,
             "keys of its spec can't be rotated"
         );
-        super::checks::check_key_kind(spec, usage)?;
+        crate::checks::check_key_kind(spec, usage)?;
         if let Some(policy) = &key.policy {
             self.check_document(strongroom_policy::PolicyKind::Key, "", &policy.0).await?;
         }
@@ -242,26 +234,23 @@ impl<'a> ApplyPlan<'a> {
             key_usage: usage.into(),
             tags: tag_difference(Some(&self.key_tags(key)?), &[]).0,
             intended_alias: full_alias_name(name),
+            client_token: client_token_prefix(name),
             policy: key.policy.as_ref().map(|it| it.0.clone()).unwrap_or_default(),
             multi_region: key.multi_region.unwrap_or(false),
             ..<_>::default()
         };
         self.check_new_alias(&request.intended_alias, &request.tags).await?;
-        let (new_id, policy) = (id.clone(), request.policy.clone());
+        let policy = request.policy.clone();
         let tags = if request.tags.is_empty() {
             String::new()
         } else {
             format!(", tags {}", tags_text(&request.tags))
         };
-        let change = format!(
-            "create, {}{tags}",
-            names::key_spec(request.key_spec.max(KeySpec::SymmetricDefault.into()))
-        );
-        self.add_change(change, async move {
-            super::creation::create_key_once(client, name, request).await.map(|id| new_id.0.set(id))
-        });
+        let spec =
+            spec.max(KeySpec::SymmetricDefault).as_str_name().trim_start_matches("KEY_SPEC_");
+        self.add_change(format!("create, {spec}{tags}"), request);
         self.attach_diff("", &policy);
-        Ok(id)
+        Ok(PlannedKey::CreatedBy(self.changes.len() - 1))
     }
 
     /// Plans the changes to an existing key's description, tags and key policy.
@@ -270,23 +259,19 @@ impl<'a> ApplyPlan<'a> {
         name: &str,
         key: &'a Key,
         existing: &ExistingKey,
-    ) -> anyhow::Result<DeferredKeyId> {
+    ) -> anyhow::Result<PlannedKey> {
         let current = &existing.metadata;
         ensure!(
             self.team.as_ref().is_none_or(|team| teams::has_tag(team, &existing.tags)),
             "the key {} lacks the team's tag",
             current.key_id
         );
-        check_immutable_properties(self.client, key, current).await?;
-        let id = DeferredKeyId::for_existing_key(current.key_id.clone());
+        check_immutable_properties(self.host, key, current).await?;
+        let key_id = || existing.metadata.key_id.clone();
         if let Some(wanted) = changed_value(key.description.as_ref(), &current.description) {
             let change = format!("description {:?} → {wanted:?}", current.description);
-            on_key!(
-                self,
-                id,
-                change,
-                update_key_description(UpdateKeyDescriptionRequest { description: wanted.clone() })
-            );
+            let description = wanted.clone();
+            self.add_change(change, UpdateKeyDescriptionRequest { key_id: key_id(), description });
         }
         if key.tags.is_some() {
             let current = &existing.tags;
@@ -294,39 +279,25 @@ impl<'a> ApplyPlan<'a> {
             self.check_new_tags(&full_alias_name(name), current, &wanted).await?;
             let (tags, tag_keys) = tag_difference(Some(&wanted), current);
             if !tag_keys.is_empty() {
-                on_key!(
-                    self,
-                    id,
-                    format!("remove tags {}", tag_keys.join(", ")),
-                    untag_resource(UntagResourceRequest { tag_keys })
-                );
+                let change = format!("remove tags {}", tag_keys.join(", "));
+                self.add_change(change, UntagResourceRequest { key_id: key_id(), tag_keys });
             }
             if !tags.is_empty() {
-                on_key!(
-                    self,
-                    id,
-                    format!("set tags {}", tags_text(&tags)),
-                    tag_resource(TagResourceRequest { tags })
-                );
+                let change = format!("set tags {}", tags_text(&tags));
+                self.add_change(change, TagResourceRequest { key_id: key_id(), tags });
             }
         }
         if let Some(wanted) = &key.policy {
             let current = &existing.policy;
             if canonical_json(current) != canonical_json(&wanted.0) {
                 self.check_document(strongroom_policy::PolicyKind::Key, current, &wanted.0).await?;
-                on_key!(
-                    self,
-                    id,
-                    "set its policy",
-                    put_key_policy(PutKeyPolicyRequest {
-                        policy: wanted.0.clone(),
-                        ..<_>::default()
-                    })
-                );
+                let policy = wanted.0.clone();
+                let request = PutKeyPolicyRequest { key_id: key_id(), policy, ..<_>::default() };
+                self.add_change("set its policy", request);
                 self.attach_diff(current, &wanted.0);
             }
         }
-        Ok(id)
+        Ok(PlannedKey::Existing(key_id()))
     }
 
     /// Plans changes to a key's enabled state, grants and rotation. The key is enabled first and
@@ -334,25 +305,23 @@ impl<'a> ApplyPlan<'a> {
     async fn plan_state_grants_and_rotation(
         &mut self,
         key: &Key,
-        id: &DeferredKeyId,
+        planned: &PlannedKey,
         existing: Option<&ExistingKey>,
     ) -> anyhow::Result<()> {
         let (current, days) =
             (existing.map(|it| &it.metadata), existing.map_or(0, |it| it.rotation_days));
         let changed = changed_value(key.enabled.as_ref(), &current.is_none_or(|it| it.enabled));
         if changed == Some(&true) {
-            on_key!(self, id, "enable", enable_key(EnableKeyRequest {}));
+            self.add_change("enable", EnableKeyRequest { key_id: planned.id() });
         }
-        let planned = self.changes.len();
-        self.plan_grants(key, id, existing).await?;
+        let count_before = self.changes.len();
+        self.plan_grants(key, planned, existing).await?;
         match changed_value(key.rotation_days.as_ref(), &days).copied() {
             None => {}
-            Some(0) => on_key!(
-                self,
-                id,
-                "stop its rotation",
-                disable_key_rotation(DisableKeyRotationRequest {})
-            ),
+            Some(0) => {
+                let request = DisableKeyRotationRequest { key_id: planned.id() };
+                self.add_change("stop its rotation", request);
+            }
             Some(wanted) => {
                 let change = format!("rotation_days {days} → {wanted}");
                 let rotates = |key: &KeyMetadata| {
@@ -362,51 +331,56 @@ impl<'a> ApplyPlan<'a> {
                     current.is_none_or(rotates),
                     "only symmetric keys that were not imported rotate by themselves"
                 );
-                on_key!(
-                    self,
-                    id,
-                    change,
-                    enable_key_rotation(EnableKeyRotationRequest {
-                        rotation_period_in_days: wanted
-                    })
-                );
+                let key_id = planned.id();
+                let request = EnableKeyRotationRequest { key_id, rotation_period_in_days: wanted };
+                self.add_key_change(planned, change, vec![request.into()]);
             }
         }
         let stays_disabled = changed.is_none() && current.is_some_and(|key| !key.enabled);
         ensure!(
-            !stays_disabled || self.changes.len() == planned,
+            !stays_disabled || self.changes.len() == count_before,
             "it is not enabled, so its rotation and grants can't change"
         );
         if changed == Some(&false) {
-            on_key!(self, id, "disable", disable_key(DisableKeyRequest {}));
+            let request = DisableKeyRequest { key_id: planned.id() };
+            self.add_key_change(planned, "disable".to_owned(), vec![request.into()]);
         }
         Ok(())
     }
 
-    /// Plans creating an alias or moving it, unless it already points to the key `id`.
+    /// Plans creating an alias or moving it, unless it already points to the key.
     fn plan_alias(
         &mut self,
         name: &str,
         current: Option<&KeyMetadata>,
-        id: &DeferredKeyId,
+        planned: &PlannedKey,
         target: &str,
     ) {
-        let (client, id, alias_name) = (self.client, id.clone(), full_alias_name(name));
-        match current {
-            Some(current) if current.key_id == id.text() => {}
-            Some(current) => self.add_change(
+        let (alias_name, target_key_id) = (full_alias_name(name), planned.id());
+        let (change, action): (_, Action) = match current {
+            Some(current) if current.key_id == target_key_id => return,
+            Some(current) => (
                 format!("move the alias from {} to {target}", current.key_id),
-                async move {
-                    client
-                        .update_alias(UpdateAliasRequest { alias_name, target_key_id: id.text() })
-                        .await
-                },
+                UpdateAliasRequest { alias_name, target_key_id }.into(),
             ),
-            None => self.add_change(format!("create the alias for {target}"), async move {
-                client
-                    .create_alias(CreateAliasRequest { alias_name, target_key_id: id.text() })
-                    .await
-            }),
+            None => (
+                format!("create the alias for {target}"),
+                CreateAliasRequest { alias_name, target_key_id }.into(),
+            ),
+        };
+        self.add_key_change(planned, change, vec![action]);
+    }
+
+    /// Appends a change that concerns a key which may not exist yet.
+    pub(crate) fn add_key_change(
+        &mut self,
+        key: &PlannedKey,
+        change: String,
+        actions: Vec<Action>,
+    ) {
+        self.add_actions(change, actions);
+        if let (PlannedKey::CreatedBy(position), Some(last)) = (key, self.changes.last_mut()) {
+            last.key_created_by = Some(*position);
         }
     }
 }

@@ -4,33 +4,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::StreamExt as _;
-use strongroom_client::{Client, Error, proto::*};
+use strongroom_admin_workflows::{
+    optional::look_up,
+    pages::{list_all, look_up_all},
+    v1::*,
+};
 use strongroom_policy::PolicyKind;
 
 use super::references::{PrincipalReferences, ReferenceOrigin, ReferenceSource};
 use crate::{
-    commands::apply::{
-        ApplyPlan, file::full_alias_name, grants, keys::describe_key_if_exists,
-        reads::read_in_groups,
-    },
-    connect::CommandSession,
-    progress::all_pages,
-    workflows::{look_up, may_look_up},
+    ApplyHost, ApplyPlan, file::full_alias_name, keys::describe_key_if_exists,
+    reads::read_in_groups,
 };
 
-/// Returns the grants of a key, or `None` if the caller may not list them.
-async fn look_up_grants(
-    client: &Client,
-    key_id: &str,
-) -> Result<Option<Vec<GrantListEntry>>, Error> {
-    let request = ListGrantsRequest { key_id: key_id.to_owned(), ..<_>::default() };
-    if !may_look_up(client, &request).await {
-        return Ok(None);
-    }
-    grants::list_all_grants(client, key_id).await.map(Some)
-}
-
-impl ApplyPlan<'_> {
+impl<H: ApplyHost> ApplyPlan<'_, H> {
     /// Plans the revocation of grants that were removed from the file, and returns the references
     /// of the remaining grants and key policies.
     ///
@@ -38,15 +25,14 @@ impl ApplyPlan<'_> {
     /// policies of keys in the cluster are read only if `reads_policies` is set.
     pub(super) async fn prune_grants(
         &mut self,
-        session: &CommandSession,
         reads_policies: bool,
     ) -> anyhow::Result<PrincipalReferences> {
-        let client = self.client;
+        let host = self.host;
         let mut references = PrincipalReferences::new(&self.caller.arn);
         let mut wanted_grants = BTreeMap::<_, BTreeSet<_>>::new();
         let mut with_new_policy = BTreeSet::new();
         let mut described = read_in_groups(&self.file.keys, |(name, key)| async move {
-            (name, key, describe_key_if_exists(client, full_alias_name(name)).await)
+            (name, key, describe_key_if_exists(host, full_alias_name(name)).await)
         });
         while let Some((name, key, found)) = described.next().await {
             let key_id = found?.unwrap_or_default().key_id;
@@ -67,17 +53,15 @@ impl ApplyPlan<'_> {
             wanted_grants.entry(key_id).or_default().extend(key.grants.keys().map(String::as_str));
         }
 
-        let keys = all_pages(session.output, "listing keys", async |marker| {
-            let page = client.list_keys(ListKeysRequest { marker, ..<_>::default() }).await?;
-            Ok((page.keys, page.next_marker))
-        });
+        let keys = list_all(host, ListKeysRequest::default()).await?;
         let with_new_policy = &with_new_policy;
-        let mut keys = read_in_groups(keys.await?, |KeyListEntry { key_id, .. }| async move {
+        let mut keys = read_in_groups(keys, |KeyListEntry { key_id, .. }| async move {
             let policy = match reads_policies && !with_new_policy.contains(&key_id) {
-                true => Some(look_up(client, GetKeyPolicyRequest { key_id: key_id.clone() }).await),
+                true => Some(look_up(host, GetKeyPolicyRequest { key_id: key_id.clone() }).await),
                 false => None,
             };
-            (policy, look_up_grants(client, &key_id).await, key_id)
+            let request = ListGrantsRequest { key_id: key_id.clone(), ..<_>::default() };
+            (policy, look_up_all(host, request).await, key_id)
         });
         while let Some((policy, grants, key_id)) = keys.next().await {
             self.subject = format!("key {key_id}");
@@ -88,11 +72,11 @@ impl ApplyPlan<'_> {
                         &stored.policy,
                         &ReferenceSource::outside_file(format!("the policy of the key {key_id}")),
                     )?,
-                    None => eprintln!("note: you may not read the policy of the key {key_id}"),
+                    None => host.note(&format!("you may not read the policy of the key {key_id}")),
                 }
             }
             let Some(present) = grants? else {
-                eprintln!("note: you may not list the grants of the key {key_id}");
+                host.note(&format!("you may not list the grants of the key {key_id}"));
                 continue;
             };
             let wanted = wanted_grants.remove(&key_id).unwrap_or_default();
@@ -124,10 +108,7 @@ impl ApplyPlan<'_> {
             if is_own && self.is_team_key(key_id).await? {
                 let request =
                     RevokeGrantRequest { key_id: key_id.to_owned(), grant_id, dry_run: false };
-                self.add_change(
-                    format!("revoke the grant {short_name}"),
-                    self.client.revoke_grant(request),
-                );
+                self.add_change(format!("revoke the grant {short_name}"), request);
             } else {
                 references.add(
                     &grantee_principal,

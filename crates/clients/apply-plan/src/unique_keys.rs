@@ -7,7 +7,7 @@ use serde::de::{
     Deserialize, DeserializeOwned, Deserializer, Error, MapAccess, SeqAccess, Visitor,
 };
 
-pub(super) fn parse_json_rejecting_duplicates<T: DeserializeOwned>(
+pub(crate) fn parse_json_rejecting_duplicates<T: DeserializeOwned>(
     text: &str,
 ) -> serde_json::Result<T> {
     serde_json::from_str::<DuplicateKeyCheck>(text)?;

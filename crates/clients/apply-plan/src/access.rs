@@ -4,21 +4,19 @@
 use std::collections::BTreeSet;
 
 use anyhow::ensure;
-use futures::TryFutureExt as _;
-use strongroom_client::proto::*;
+use strongroom_admin_workflows::{pages::list_all, v1::*};
 use strongroom_policy::PolicyKind;
 
-use super::{
-    ApplyPlan, canonical_json,
+use crate::{
+    Action, ApplyHost, ApplyPlan,
+    differences::{canonical_json, list_difference},
     file::{self, DocumentSource, File},
-    list_difference, none_if_not_found,
+    reads::find,
 };
-use crate::commands::{identity_provider::required_claims_of, policy::print_advice};
 
-impl<'a> ApplyPlan<'a> {
+impl<'a, H: ApplyHost> ApplyPlan<'a, H> {
     /// Plans the changes of policies, identity providers, groups, users and roles, in that order.
-    pub(super) async fn plan_access(&mut self, file: &'a File) -> anyhow::Result<()> {
-        let client = self.client;
+    pub(crate) async fn plan_access(&mut self, file: &'a File) -> anyhow::Result<()> {
         for (name, DocumentSource(wanted)) in &file.policies {
             self.subject = format!("policy {name}");
             let current = self.fetch_policy(name).await?;
@@ -32,24 +30,13 @@ impl<'a> ApplyPlan<'a> {
             let policy_name = name.clone();
             let document = wanted.clone();
             if current.is_some() || (tags.is_empty() && self.team.is_none()) {
-                let put = client.put_policy(PutPolicyRequest {
-                    policy_name,
-                    document,
-                    ..Default::default()
-                });
-                self.add_change(
-                    if current.is_some() { "change" } else { "create" },
-                    put.map_ok(|response| print_advice(&response.advice)),
-                );
+                let request = PutPolicyRequest { policy_name, document, ..<_>::default() };
+                self.add_change(if current.is_some() { "change" } else { "create" }, request);
             } else {
-                let create = client.create_policy(CreatePolicyRequest {
-                    policy_name,
-                    document,
-                    tags,
-                    path: self.path_for_new(),
-                    ..<_>::default()
-                });
-                self.add_change("create", create.map_ok(|response| print_advice(&response.advice)));
+                let path = self.path_for_new();
+                let request =
+                    CreatePolicyRequest { policy_name, document, tags, path, ..<_>::default() };
+                self.add_change("create", request);
             }
             self.attach_diff(text, wanted);
         }
@@ -65,7 +52,7 @@ impl<'a> ApplyPlan<'a> {
                     tags,
                     path: self.path_for_new(),
                 };
-                self.add_change("create", client.create_group(request));
+                self.add_change("create", request);
             }
             let current = current.unwrap_or_default();
             self.note_inline_policies(group.policies.as_ref(), &current.inline_policy_names);
@@ -94,32 +81,23 @@ impl<'a> ApplyPlan<'a> {
     }
 
     /// Fetches the cluster's IAM policy with this name, or `None` if there is none.
-    pub(super) async fn fetch_policy(&self, name: &str) -> anyhow::Result<Option<Policy>> {
-        let response = none_if_not_found(
-            self.client.get_policy(GetPolicyRequest { policy_name: name.to_owned() }).await,
-        )?;
+    pub(crate) async fn fetch_policy(&self, name: &str) -> anyhow::Result<Option<Policy>> {
+        let response = find(self.host, GetPolicyRequest { policy_name: name.to_owned() }).await?;
         Ok(response.and_then(|it| it.policy))
     }
 
     /// Fetches the cluster's IAM group with this name, or `None` if there is none.
-    pub(super) async fn fetch_group(&self, name: &str) -> anyhow::Result<Option<Group>> {
-        Ok(none_if_not_found(
-            self.client.get_group(GetGroupRequest { group_name: name.to_owned() }).await,
-        )?
-        .and_then(|it| it.group))
+    pub(crate) async fn fetch_group(&self, name: &str) -> anyhow::Result<Option<Group>> {
+        let response = find(self.host, GetGroupRequest { group_name: name.to_owned() }).await?;
+        Ok(response.and_then(|it| it.group))
     }
 
     async fn plan_identity_providers(&mut self, file: &File) -> anyhow::Result<()> {
-        let (client, mut all) = (self.client, Vec::new());
-        let mut next = (!file.providers.is_empty()).then(String::new);
-        "the identity providers".clone_into(&mut self.subject);
-        while let Some(marker) = next {
-            let page = client
-                .list_identity_providers(ListIdentityProvidersRequest { limit: 0, marker })
-                .await?;
-            all.extend(page.providers);
-            next = Some(page.next_marker).filter(|it| !it.is_empty());
+        if file.providers.is_empty() {
+            return Ok(());
         }
+        "the identity providers".clone_into(&mut self.subject);
+        let all = list_all(self.host, ListIdentityProvidersRequest::default()).await?;
         for (url, provider) in &file.providers {
             self.subject = format!("provider {url}");
             self.plan_identity_provider(
@@ -157,7 +135,8 @@ impl<'a> ApplyPlan<'a> {
                 "ca": settings.ca.split_whitespace().collect::<String>(),
             });
             if provider.required_claims.is_some() {
-                shown["required_claims"] = required_claims_of(settings).into();
+                shown["required_claims"] =
+                    settings.required_claims.clone().unwrap_or_default().names.into();
             }
             shown.to_string()
         };
@@ -168,31 +147,21 @@ impl<'a> ApplyPlan<'a> {
             return Ok(());
         }
 
-        let client = self.client;
-        self.add_change(if current.is_some() { "change" } else { "create" }, async move {
-            if !tags.is_empty() {
-                // Create the provider without audiences, so that it accepts no token before its
-                // keys are set.
-                let request = CreateIdentityProviderRequest {
-                    url: wanted.url.clone(),
-                    tags,
-                    ..<_>::default()
-                };
-                client.create_identity_provider(request).await?;
-            }
-            let request = PutIdentityProviderRequest { provider: Some(wanted) };
-            let problem = client.put_identity_provider(request).await?.problem;
-            if !problem.is_empty() {
-                eprintln!("note: the node can't get the provider's keys: {problem}");
-            }
-            anyhow::Ok(())
-        });
+        let mut actions = Vec::<Action>::new();
+        if !tags.is_empty() {
+            // Create the provider without audiences, so that it accepts no token before its keys are
+            // set.
+            let url = url.to_owned();
+            actions.push(CreateIdentityProviderRequest { url, tags, ..<_>::default() }.into());
+        }
+        actions.push(PutIdentityProviderRequest { provider: Some(wanted) }.into());
+        self.add_actions(if current.is_some() { "change" } else { "create" }, actions);
         self.attach_diff(&before, &after);
         Ok(())
     }
 
     /// Adds a note that a complete list of `policies` in the file leaves inline policies as they are.
-    pub(super) fn note_inline_policies(
+    pub(crate) fn note_inline_policies(
         &mut self,
         wanted: Option<&BTreeSet<String>>,
         inline: &[String],
@@ -208,7 +177,7 @@ impl<'a> ApplyPlan<'a> {
 
     /// Plans which policies to attach to and detach from a user, role or group. Attaching comes
     /// first, so that a `Deny` which moves to another policy is always in force.
-    pub(super) async fn plan_attachments(
+    pub(crate) async fn plan_attachments(
         &mut self,
         holder_arn: &str,
         (holder, is_group): (&str, bool),
@@ -216,14 +185,14 @@ impl<'a> ApplyPlan<'a> {
         current: &[String],
     ) -> anyhow::Result<()> {
         use {attach_policy_request::Holder as To, detach_policy_request::Holder as From};
-        let (client, (to_attach, to_detach)) = (self.client, list_difference(wanted, current));
+        let (to_attach, to_detach) = list_difference(wanted, current);
         for policy_name in to_attach {
             self.require_policy(&policy_name, holder_arn).await?;
             let holder =
                 Some(if is_group { To::GroupName } else { To::Principal }(holder.to_owned()));
             self.add_change(
                 format!("attach {policy_name}"),
-                client.attach_policy(AttachPolicyRequest { policy_name, holder }),
+                AttachPolicyRequest { policy_name, holder },
             );
         }
         for policy_name in to_detach {
@@ -234,7 +203,7 @@ impl<'a> ApplyPlan<'a> {
                 Some(if is_group { From::GroupName } else { From::Principal }(holder.to_owned()));
             self.add_change(
                 format!("detach {policy_name}"),
-                client.detach_policy(DetachPolicyRequest { policy_name, holder }),
+                DetachPolicyRequest { policy_name, holder },
             );
         }
         Ok(())
@@ -244,7 +213,7 @@ impl<'a> ApplyPlan<'a> {
 /// Checks that a user, role or group stays within the limit on policies. The count includes
 /// policies that will be detached, because the new ones are attached first so that no `Deny` is
 /// missing in between.
-pub(super) fn check_policy_count(
+pub(crate) fn check_policy_count(
     wanted: Option<&BTreeSet<String>>,
     current: &[String],
     inline: &[String],

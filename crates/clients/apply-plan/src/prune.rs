@@ -12,19 +12,16 @@ mod removal;
 use std::collections::BTreeSet;
 
 use anyhow::ensure;
-use strongroom_admin_workflows::names;
-use strongroom_client::proto::*;
+use strongroom_admin_workflows::{
+    names,
+    optional::look_up,
+    pages::{list_all, look_up_all},
+    v1::*,
+};
 use strongroom_policy::{PolicyDocument, PolicyKind, Team};
 
 use self::references::{PrincipalReferences, ReferenceOrigin, ReferenceSource};
-use super::{ApplyPlan, OWNER_TAG};
-use crate::{
-    commands::{group, policy, role, user},
-    connect::CommandSession,
-    output::printable,
-    progress::all_pages,
-    workflows::look_up,
-};
+use crate::{ApplyHost, ApplyPlan, OWNER_TAG};
 
 /// A user or role in the cluster, in its state before the file's changes.
 #[derive(Default)]
@@ -95,12 +92,12 @@ fn has_deny(document: &str) -> anyhow::Result<bool> {
     Ok(PolicyDocument::parse(PolicyKind::Inline, document.as_bytes())?.has_deny())
 }
 
-impl<'a> ApplyPlan<'a> {
+impl<'a, H: ApplyHost> ApplyPlan<'a, H> {
     /// Returns the owner tag to put on a new resource. If the resource exists, `present` has its
     /// tags and the result is empty.
     ///
     /// Fails if the existing resource belongs to a file with another owner.
-    pub(super) fn owner_tags_for_creation(
+    pub(crate) fn owner_tags_for_creation(
         &self,
         present: Option<&Vec<Tag>>,
     ) -> anyhow::Result<Vec<Tag>> {
@@ -115,7 +112,7 @@ impl<'a> ApplyPlan<'a> {
 
     /// Returns the owner tag to put on a new user or role. Adds a note about an existing one
     /// without that tag, because it keeps its access when it is removed from the file.
-    pub(super) fn owner_tags_for_principal(
+    pub(crate) fn owner_tags_for_principal(
         &mut self,
         present: Option<&User>,
     ) -> anyhow::Result<Vec<Tag>> {
@@ -131,22 +128,22 @@ impl<'a> ApplyPlan<'a> {
 
     /// Plans deleting the grants, users, roles, groups, policies and providers that this file's
     /// owner created but the file no longer has.
-    pub(super) async fn plan_prune(&mut self, session: &'a CommandSession) -> anyhow::Result<()> {
-        let users = user::fetch_all_users(session, "", "").await?.into_iter();
+    pub async fn plan_prune(&mut self) -> anyhow::Result<()> {
+        let users = list_all(self.host, ListUsersRequest::default()).await?.into_iter();
         let mut principals: Vec<_> = users.map(|user| ExistingPrincipal::new(user, None)).collect();
-        let roles = role::fetch_all_roles(session, "").await?.into_iter();
+        let roles = list_all(self.host, ListRolesRequest::default()).await?.into_iter();
         principals.extend(roles.filter_map(|role| {
             Some(ExistingPrincipal::new(role.principal?, Some(role.trust_policy)))
         }));
         principals.sort_by(|one, other| one.name.cmp(&other.name));
 
         let has_leavers = principals.iter().any(|principal| self.was_removed_from_file(principal));
-        let mut references = self.prune_grants(session, has_leavers).await?;
-        let mut holders = self.prune_principals(session, principals, &mut references).await?;
-        self.prune_groups(session, &mut holders).await?;
-        self.prune_policies(session, &holders).await?;
+        let mut references = self.prune_grants(has_leavers).await?;
+        let mut holders = self.prune_principals(principals, &mut references).await?;
+        self.prune_groups(&mut holders).await?;
+        self.prune_policies(&holders).await?;
         if self.team.is_none() {
-            self.prune_providers(session, &references).await?;
+            self.prune_providers(&references).await?;
         }
         Ok(())
     }
@@ -166,9 +163,9 @@ impl<'a> ApplyPlan<'a> {
         owner_from_tags(tags).filter(|owner| Some(*owner) != self.file.owner.as_ref()).cloned()
     }
 
-    /// Prints a note that `--prune` keeps the current resource, and why.
-    fn print_not_pruned(&self, reason: &str) {
-        eprintln!("note: {}", printable(&format!("{} is not pruned: {reason}", self.subject)));
+    /// Notes that `--prune` keeps the current resource, and why.
+    fn note_not_pruned(&self, reason: &str) {
+        self.host.note(&format!("{} is not pruned: {reason}", self.subject));
     }
 
     /// Returns `true` if a user or role has this file's owner tag, but is no longer in the file.
@@ -182,7 +179,7 @@ impl<'a> ApplyPlan<'a> {
 
     /// Returns the file's declaration of the role `role/NAME`, or `None` for a user or an
     /// undeclared role.
-    fn role_in_file(&self, name: &str) -> Option<&'a super::file::Role> {
+    fn role_in_file(&self, name: &str) -> Option<&'a crate::file::Role> {
         self.file.roles.get(name.strip_prefix("role/")?)
     }
 
@@ -190,7 +187,6 @@ impl<'a> ApplyPlan<'a> {
     /// and roles that remain.
     async fn prune_principals(
         &mut self,
-        session: &'a CommandSession,
         principals: Vec<ExistingPrincipal>,
         references: &mut PrincipalReferences,
     ) -> anyhow::Result<Vec<RemainingHolder>> {
@@ -221,13 +217,10 @@ impl<'a> ApplyPlan<'a> {
             for principal in std::mem::take(&mut leaving) {
                 self.subject = principal.subject();
                 if let Some(reason) = self.reason_to_keep(&principal, references).await? {
-                    eprintln!(
-                        "warning: {}",
-                        printable(&format!(
-                            "{} is not pruned: {reason}. It keeps its access",
-                            self.subject
-                        ))
-                    );
+                    self.host.warn(&format!(
+                        "{} is not pruned: {reason}. It keeps its access",
+                        self.subject
+                    ));
                     self.kept_leavers.push(principal.name.clone());
                     staying.push(principal);
                 } else {
@@ -243,21 +236,19 @@ impl<'a> ApplyPlan<'a> {
             self.subject = principal.subject();
             let id = &principal.user.principal_id;
             if let Some(source) = references.find_reference_to_principal(&principal.name, id) {
-                self.print_not_pruned(&format!(
+                self.note_not_pruned(&format!(
                     "{} names it. It loses its credentials and policies instead",
                     source.description
                 ));
                 self.still_referenced.push(principal.name.clone());
                 self.kept_leavers.push(principal.name.clone());
-                self.plan_loss_of_access(session, &mut principal).await?;
+                self.plan_loss_of_access(&mut principal).await?;
                 holders.push(self.to_remaining_holder(principal));
                 continue;
             }
             let owner = self.file.owner.clone().unwrap_or_default();
-            self.add_change(
-                "delete, with its credentials",
-                removal::delete_principal(session, principal.user, owner),
-            );
+            let actions = removal::delete_principal(&principal, owner);
+            self.add_actions("delete, with its credentials", actions);
         }
         holders.sort_by(|one, other| one.name.cmp(&other.name));
         Ok(holders)
@@ -328,7 +319,7 @@ impl<'a> ApplyPlan<'a> {
             return Ok(None);
         }
         let request = ListKmipObjectsRequest { user: name.to_owned(), limit: 1, ..<_>::default() };
-        let can_have_keys = match look_up(self.client, request).await? {
+        let can_have_keys = match look_up(self.host, request).await? {
             None => user.certificate_login || (user.limits_certificates && !user.has_reused_name),
             Some(page) => !page.objects.is_empty(),
         };
@@ -337,12 +328,8 @@ impl<'a> ApplyPlan<'a> {
 
     /// Plans the deletion of groups that were removed from the file, and adds the remaining groups
     /// to `holders`.
-    async fn prune_groups(
-        &mut self,
-        session: &'a CommandSession,
-        holders: &mut Vec<RemainingHolder>,
-    ) -> anyhow::Result<()> {
-        let mut groups = group::fetch_all_groups(session, "").await?;
+    async fn prune_groups(&mut self, holders: &mut Vec<RemainingHolder>) -> anyhow::Result<()> {
+        let mut groups = list_all(self.host, ListGroupsRequest::default()).await?;
         groups.extend(
             self.file
                 .groups
@@ -360,10 +347,8 @@ impl<'a> ApplyPlan<'a> {
                 if let Some(members) =
                     self.holders_to_detach(name, denies, holders, |holder| &holder.groups)
                 {
-                    self.add_change(
-                        describe_deletion(&members),
-                        removal::delete_group(self.client, group, members),
-                    );
+                    let actions = removal::delete_group(&group, &members);
+                    self.add_actions(describe_deletion(&members), actions);
                     continue;
                 }
             }
@@ -392,7 +377,7 @@ impl<'a> ApplyPlan<'a> {
                 holder: format!("group/{}", group.group_name),
                 policy_name: name.clone(),
             };
-            denies |= has_deny(&self.client.get_inline_policy(request).await?.document)?;
+            denies |= has_deny(&self.host.call(request).await?.document)?;
         }
         Ok(denies)
     }
@@ -404,7 +389,7 @@ impl<'a> ApplyPlan<'a> {
         Ok(will_deny || has_deny(&self.fetch_policy(name).await?.unwrap_or_default().document)?)
     }
 
-    /// Returns the holders that would lose the group or policy `name` if it were deleted. Prints a
+    /// Returns the holders that would lose the group or policy `name` if it were deleted. Adds a
     /// note and returns `None` if one of them must keep it.
     fn holders_to_detach(
         &self,
@@ -417,11 +402,11 @@ impl<'a> ApplyPlan<'a> {
         for holder in holders.iter().filter(|holder| links(holder).names.contains(name)) {
             if denies || links(holder).are_from_file {
                 let reason = if denies { "it has a Deny for" } else { "the file gives it to" };
-                self.print_not_pruned(&format!("{reason} {}", holder.name));
+                self.note_not_pruned(&format!("{reason} {}", holder.name));
                 return None;
             }
             if let Some(owner) = &holder.other_owner {
-                self.print_not_pruned(&format!(
+                self.note_not_pruned(&format!(
                     "{} has it, and belongs to the file with the owner {owner}",
                     holder.name
                 ));
@@ -434,12 +419,8 @@ impl<'a> ApplyPlan<'a> {
 
     /// Plans detaching and deleting the policies that were removed from the file, unless a
     /// remaining user, role or group needs them.
-    async fn prune_policies(
-        &mut self,
-        session: &CommandSession,
-        holders: &[RemainingHolder],
-    ) -> anyhow::Result<()> {
-        let listed = policy::fetch_all_policies(session, "")
+    async fn prune_policies(&mut self, holders: &[RemainingHolder]) -> anyhow::Result<()> {
+        let listed = list_all(self.host, ListPoliciesRequest::default())
             .await?
             .into_iter()
             .filter(|policy| policy.created_ms > 0);
@@ -454,14 +435,12 @@ impl<'a> ApplyPlan<'a> {
             self.subject = format!("policy {name}");
             let denies = self.policy_has_deny(&name).await?;
             if let Some(holder) = holders.iter().find(|holder| holder.boundary == name) {
-                self.print_not_pruned(&format!("it is the boundary of {}", holder.name));
+                self.note_not_pruned(&format!("it is the boundary of {}", holder.name));
             } else if let Some(released) =
                 self.holders_to_detach(&name, denies, holders, |holder| &holder.policies)
             {
-                self.add_change(
-                    describe_deletion(&released),
-                    removal::delete_policy(self.client, name, released),
-                );
+                let actions = removal::delete_policy(name, &released);
+                self.add_actions(describe_deletion(&released), actions);
             }
         }
         Ok(())
@@ -469,20 +448,12 @@ impl<'a> ApplyPlan<'a> {
 
     /// Plans deleting the identity providers that were removed from the file, unless a policy still
     /// names them.
-    async fn prune_providers(
-        &mut self,
-        session: &CommandSession,
-        references: &PrincipalReferences,
-    ) -> anyhow::Result<()> {
-        let client = self.client;
-        let providers = all_pages(session.output, "listing providers", async |marker| {
-            let page = look_up(client, ListIdentityProvidersRequest { limit: 0, marker }).await?;
-            if page.is_none() {
-                eprintln!("note: you may not list identity providers, so none is pruned");
-            }
-            Ok(page.map(|page| (page.providers, page.next_marker)).unwrap_or_default())
-        });
-        for IdentityProvider { url, arn, tags, .. } in providers.await? {
+    async fn prune_providers(&mut self, references: &PrincipalReferences) -> anyhow::Result<()> {
+        let providers = look_up_all(self.host, ListIdentityProvidersRequest::default()).await?;
+        if providers.is_none() {
+            self.host.note("you may not list identity providers, so none is pruned");
+        }
+        for IdentityProvider { url, arn, tags, .. } in providers.into_iter().flatten() {
             self.subject = format!("provider {url}");
             // A URL names the same provider with or without a trailing slash.
             let is_same =
@@ -491,12 +462,9 @@ impl<'a> ApplyPlan<'a> {
                 continue;
             }
             if let Some(source) = references.find_reference_to_provider(&arn) {
-                self.print_not_pruned(&format!("{} names it", source.description));
+                self.note_not_pruned(&format!("{} names it", source.description));
             } else {
-                self.add_change(
-                    "delete",
-                    client.delete_identity_provider(DeleteIdentityProviderRequest { url }),
-                );
+                self.add_change("delete", DeleteIdentityProviderRequest { url });
             }
         }
         Ok(())

@@ -4,111 +4,68 @@
 //! The cluster computes the effective access. A path is explained if the file declares everything
 //! that it rests on: its policy or grant, the attachment or membership, and each tag and alias.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures::StreamExt as _;
 use serde::Serialize;
 use strongroom_admin_workflows::{
-    effective_access::{self, AccessFinding, EffectiveAccess, REQUIREMENT, is_use, name_of},
+    effective_access::{self, AccessFinding, EffectiveAccess, is_use, name_of},
+    found,
     names::Aliases,
+    optional::look_up,
+    v1::*,
 };
-use strongroom_client::proto::*;
 
-use super::{
-    ApplyPlan, OWNER_TAG,
+use crate::{
+    ApplyHost, ApplyPlan, OWNER_TAG,
     file::{self, TagMap, full_alias_name},
-    none_if_not_found,
     reads::read_in_groups,
 };
-use crate::{
-    connect::CommandSession, output::printable, progress::counting_bar, workflows::look_up,
-};
 
-/// How long the report may delay a run without `--strict`.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum number of findings that are printed as text.
-const FINDINGS_SHOWN: usize = 50;
+pub const FINDINGS_SHOWN: usize = 50;
 
 /// The access that an apply file does not explain. Scripts read it, so fields may only be added.
 #[derive(Default, Serialize)]
-pub(super) struct AccessReport {
+pub struct AccessReport {
     /// The paths that the file does not explain.
-    unexplained: Vec<AccessFinding>,
+    pub unexplained: Vec<AccessFinding>,
     /// The users of the file who are administrators, although the file does not say so.
-    undeclared_administrators: Vec<String>,
+    pub undeclared_administrators: Vec<String>,
     /// The administrators outside the file. They can give anybody any access, which no file can prevent.
-    administrators: Vec<String>,
+    pub administrators: Vec<String>,
     /// What could not be checked.
-    unchecked: BTreeSet<String>,
+    pub unchecked: BTreeSet<String>,
     /// Whether all keys, users and roles of the file itself were checked.
-    is_complete: bool,
+    pub is_complete: bool,
     /// The alias of each key that the text names.
     #[serde(skip)]
-    aliases: Aliases,
+    pub aliases: Aliases,
 }
 
 impl AccessReport {
     /// Whether the file is known to explain all access.
-    pub(super) fn is_explained(&self) -> bool {
+    pub fn is_explained(&self) -> bool {
         self.is_complete && self.unexplained.is_empty() && self.undeclared_administrators.is_empty()
-    }
-
-    /// Prints the report on standard error.
-    pub(super) fn print(&self) {
-        let warn = |text: &str| eprintln!("warning: not in the file: {}", printable(text));
-        for finding in self.unexplained.iter().take(FINDINGS_SHOWN) {
-            warn(&finding.sentence("can", |id| self.aliases.label(id)));
-        }
-        if let more @ 1.. = self.unexplained.len().saturating_sub(FINDINGS_SHOWN) {
-            warn(&format!("{more} more ways, which --output json lists"));
-        }
-        self.undeclared_administrators
-            .iter()
-            .for_each(|name| warn(&format!("{name} is an administrator")));
-        // Every cluster has one administrator, which is no news.
-        if self.administrators.len() > 1 {
-            let names = printable(&self.administrators.join(", "));
-            eprintln!("note: these administrators can give anybody any access: {names}");
-        }
-        self.unchecked.iter().for_each(|what| eprintln!("note: not checked: {}", printable(what)));
     }
 }
 
-impl ApplyPlan<'_> {
-    /// Compares the present access with the file. Unless `is_strict`, it gives up after a while.
-    pub(super) async fn report_access(
+impl<H: ApplyHost> ApplyPlan<'_, H> {
+    /// Compares the present access with the file, or returns `None` if the effective access can't be
+    /// read. `progress` receives the numbers of examined and of all principals.
+    pub async fn find_unexplained(
         &self,
-        session: &CommandSession,
-        is_strict: bool,
-    ) -> AccessReport {
-        let limit = if is_strict { Duration::MAX } else { REPORT_TIMEOUT };
-        let why = match tokio::time::timeout(limit, self.find_unexplained(session)).await {
-            Ok(Ok(Some(report))) => return report,
-            Ok(Ok(None)) => REQUIREMENT.to_owned(),
-            Ok(Err(error)) => format!("{error:#}"),
-            Err(_) => "that takes long, and --strict waits for it".to_owned(),
-        };
-        let unchecked = [format!("access that the file does not explain: {why}")].into();
-        AccessReport { unchecked, ..AccessReport::default() }
-    }
-
-    /// Builds the report, or returns `None` if the effective access can't be read.
-    async fn find_unexplained(
-        &self,
-        session: &CommandSession,
+        progress: impl Fn(u32, u32),
     ) -> anyhow::Result<Option<AccessReport>> {
         let file = self.file;
         let mut report = AccessReport { is_complete: true, ..<_>::default() };
         let mut keys = BTreeMap::new();
         let mut described = read_in_groups(&file.keys, |(name, key)| async move {
-            (key, look_up(self.client, DescribeKeyRequest { key_id: full_alias_name(name) }).await)
+            (key, look_up(self.host, DescribeKeyRequest { key_id: full_alias_name(name) }).await)
         });
-        while let Some((key, found)) = described.next().await {
-            match none_if_not_found(found)? {
-                Some(Some(found)) => keys.extend(found.key_metadata.map(|it| (it.key_id, key))),
+        while let Some((key, response)) = described.next().await {
+            match found::<H, _>(response)? {
+                Some(Some(shown)) => keys.extend(shown.key_metadata.map(|it| (it.key_id, key))),
                 Some(None) => return Ok(None),
                 None => {}
             }
@@ -129,13 +86,7 @@ impl ApplyPlan<'_> {
         if request.key_ids.is_empty() && request.principals.is_empty() {
             return Ok(Some(report));
         }
-        let bar = counting_bar(session.output, "checking access");
-        let progress = |examined: u32, total: u32| {
-            bar.set_length(total.into());
-            bar.set_position(examined.into());
-        };
-        let access = effective_access::read(session, request, progress).await;
-        bar.finish_and_clear();
+        let access = effective_access::read(self.host, request, progress).await;
         let Some(EffectiveAccess { principals, unchecked, hidden_keys, .. }) = access? else {
             return Ok(None);
         };
@@ -161,19 +112,19 @@ impl ApplyPlan<'_> {
             .extend(missing.iter().map(|name| format!("{name}, whom you may not simulate")));
         let shown =
             report.unexplained.iter().take(FINDINGS_SHOWN).flat_map(AccessFinding::shown_keys);
-        report.aliases = Aliases::of(session, shown.collect()).await;
+        report.aliases = Aliases::of(self.host, shown.collect()).await;
         Ok(Some(report))
     }
 }
 
 /// Decides whether an apply file explains an access path.
-struct Explainer<'a> {
-    plan: &'a ApplyPlan<'a>,
+struct Explainer<'a, H> {
+    plan: &'a ApplyPlan<'a, H>,
     /// The file's keys that exist, by id.
     keys: BTreeMap<String, &'a file::Key>,
 }
 
-impl Explainer<'_> {
+impl<H: ApplyHost> Explainer<'_, H> {
     /// Returns the unexplained access of a principal. `is_own` says whether it belongs to the file.
     fn findings(&self, principal: &PrincipalAccess, is_own: bool) -> Vec<AccessFinding> {
         let (name, groups) = (name_of(principal), &self.plan.file.groups);
@@ -203,7 +154,7 @@ impl Explainer<'_> {
             AccessSource::Policy => self.gives_policy(name, &path.source_name),
             AccessSource::ResourcePolicy => borrows || key.is_some_and(|key| key.policy.is_some()),
             AccessSource::Grant => key.into_iter().flat_map(|key| key.grants.keys()).any(|grant| {
-                path.source_name == self.plan.grant_name(grant)
+                path.source_name == self.plan.file.grant_name(grant)
                     || path.source_name == format!("apply::{grant}")
             }),
             AccessSource::InlinePolicy | AccessSource::Unspecified => false,

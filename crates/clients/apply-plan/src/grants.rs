@@ -9,24 +9,23 @@ use std::{
 use anyhow::{Context as _, ensure};
 use futures::StreamExt as _;
 use serde::Deserialize;
-use strongroom_admin_workflows::{application, names};
-use strongroom_client::{Client, Error, proto::*};
+use strongroom_admin_workflows::{application, names, v1::*};
 use strongroom_operations::Operation;
 use strongroom_policy::GrantContextConstraint;
 
-use super::{
-    ApplyPlan,
+use crate::{
+    Action, ApplyHost, ApplyPlan,
     file::{File, Key},
-    keys::{DeferredKeyId, ExistingKey},
+    keys::{ExistingKey, PlannedKey},
     reads::read_in_groups,
 };
 
 /// A grant on a key, as an apply file declares it.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Grant {
+pub(crate) struct Grant {
     /// The grantee, as `NAME` or `role/NAME`.
-    pub(super) user: String,
+    pub(crate) user: String,
     /// The operations that the grant in an apply file allows, such as `Decrypt`.
     operations: BTreeSet<String>,
     /// The exact encryption context that a request must have for the grant to apply.
@@ -105,29 +104,10 @@ impl Grant {
     }
 }
 
-/// Fetches all pages of a key's grants.
-pub(super) async fn list_all_grants(
-    client: &Client,
-    key_id: &str,
-) -> Result<Vec<GrantListEntry>, Error> {
-    let mut grants = Vec::new();
-    let mut marker = String::new();
-    loop {
-        let page = client
-            .list_grants(ListGrantsRequest { key_id: key_id.to_owned(), marker, ..<_>::default() })
-            .await?;
-        grants.extend(page.grants);
-        marker = page.next_marker;
-        if marker.is_empty() {
-            return Ok(grants);
-        }
-    }
-}
-
-impl<'a> ApplyPlan<'a> {
+impl<'a, H: ApplyHost> ApplyPlan<'a, H> {
     /// Checks the grantees of the file at once, up to the first failure, because in an outage each
     /// check waits for its timeout. The rest are checked with their grants, which the error names.
-    pub(super) async fn check_grantees(&mut self, file: &'a File) {
+    pub(crate) async fn check_grantees(&mut self, file: &'a File) {
         let grants = file.keys.values().flat_map(|key| key.grants.values());
         let plan = &*self;
         let checks =
@@ -138,23 +118,18 @@ impl<'a> ApplyPlan<'a> {
         self.checked_grantees = passed.collect().await;
     }
 
-    /// Returns the name that a grant from the file has in the cluster: `apply:<owner>:<name>`.
-    pub(super) fn grant_name(&self, name: &str) -> String {
-        format!("apply:{}:{name}", self.file.owner.as_deref().unwrap_or_default())
-    }
-
     /// Plans creating or replacing each grant that the file declares on a key, unless the key has
     /// it already.
-    pub(super) async fn plan_grants(
+    pub(crate) async fn plan_grants(
         &mut self,
         key: &Key,
-        id: &DeferredKeyId,
+        planned: &PlannedKey,
         current: Option<&ExistingKey>,
     ) -> anyhow::Result<()> {
         if key.grants.is_empty() {
             return Ok(());
         }
-        let client = self.client;
+
         let (metadata, existing) = match current {
             Some(current) => (current.metadata.clone(), current.grants.as_slice()),
             None => {
@@ -179,7 +154,7 @@ impl<'a> ApplyPlan<'a> {
                 self.require_principal(grant.grantee()).await.with_context(subject)?;
             }
 
-            let name = self.grant_name(short_name);
+            let name = self.file.grant_name(short_name);
             // A grant has the second name if it was created before the file had an owner.
             let named = existing
                 .iter()
@@ -191,6 +166,7 @@ impl<'a> ApplyPlan<'a> {
                 continue;
             }
             let request = CreateGrantRequest {
+                key_id: planned.id(),
                 grantee_principal: grant.user.clone(),
                 operations: grant.operations.iter().cloned().collect(),
                 constraints: Some(grant.constraints()),
@@ -207,26 +183,15 @@ impl<'a> ApplyPlan<'a> {
                 request.operations.join(", "),
                 grant.user
             );
-            let id = id.clone();
             // Create and revoke in one change, so that the old grant stays while the new one waits
             // for approval.
-            self.add_change(change, async move {
-                if same.is_empty() {
-                    client
-                        .create_grant(CreateGrantRequest { key_id: id.text(), ..request })
-                        .await?;
-                }
-                for GrantListEntry { grant_id, .. } in stale {
-                    client
-                        .revoke_grant(RevokeGrantRequest {
-                            key_id: id.text(),
-                            grant_id,
-                            dry_run: false,
-                        })
-                        .await?;
-                }
-                anyhow::Ok(())
-            });
+            let mut actions = Vec::from_iter(same.is_empty().then(|| Action::from(request)));
+            for GrantListEntry { grant_id, .. } in stale {
+                actions.push(
+                    RevokeGrantRequest { key_id: planned.id(), grant_id, dry_run: false }.into(),
+                );
+            }
+            self.add_key_change(planned, change, actions);
         }
         Ok(())
     }

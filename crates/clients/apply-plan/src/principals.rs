@@ -3,29 +3,25 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, ensure};
-use futures::TryFutureExt as _;
-use strongroom_client::proto::{self, *};
+use strongroom_admin_workflows::{found, names, units::span_seconds, v1::*};
 use strongroom_policy::PolicyKind;
 
-use super::{
-    ApplyPlan,
+use crate::{
+    ApplyHost, ApplyPlan,
     access::check_policy_count,
-    canonical_json, changed_value,
+    checks::require_exists,
+    differences::{canonical_json, changed_value, list_difference, tag_difference, tags_text},
     file::{self, File},
-    list_difference, none_if_not_found, require_exists, tag_difference, tags_text,
 };
-use crate::{commands::policy::print_advice, names, times::span_seconds};
 
 /// Converts the name of a fixed role in an apply file, such as `auditor`, to its protobuf number.
 fn parse_fixed_role(name: &str) -> anyhow::Result<i32> {
-    (1..=proto::Role::Policy.into())
-        .find(|role| names::fixed_role_name(*role) == name)
-        .with_context(|| {
-            format!("{name} is none of the fixed roles: administrator, user, auditor, policy")
-        })
+    (1..=Role::Policy.into()).find(|role| names::fixed_role_name(*role) == name).with_context(
+        || format!("{name} is none of the fixed roles: administrator, user, auditor, policy"),
+    )
 }
 
-impl ApplyPlan<'_> {
+impl<H: ApplyHost> ApplyPlan<'_, H> {
     /// Records that the plan creates the user or role `name`, and returns its initial state. In a
     /// team, it starts with the team's permissions boundary.
     fn register_new_principal(&mut self, name: &str) -> User {
@@ -43,32 +39,27 @@ impl ApplyPlan<'_> {
         &self,
         kind: &str,
         name: &str,
-        response: Result<T, strongroom_client::Error>,
+        response: anyhow::Result<T>,
     ) -> anyhow::Result<Option<T>> {
         if let Err(error) = &response
-            && error.metadata().contains_key("deleted")
+            && H::metadata(error, "deleted").is_some()
         {
-            let pruned_by = error.metadata().get("pruned_by");
-            let is_own = pruned_by.is_some() && pruned_by == self.file.owner.as_ref();
-            ensure!(
-                is_own || self.reuses_names,
-                strongroom_admin_workflows::names::deleted_name_message(kind, name)
-            );
+            let pruned_by = H::metadata(error, "pruned_by");
+            let is_own = pruned_by.is_some() && pruned_by == self.file.owner.as_deref();
+            ensure!(is_own || self.reuses_names, names::deleted_name_message(kind, name));
         }
-        Ok(none_if_not_found(response)?)
+        found::<H, _>(response)
     }
 
     /// Plans the settings that users and roles have in common: permissions boundary, tags and
     /// attached policies.
     async fn plan_principal_settings(
         &mut self,
-
         (name, current): (&str, &User),
         (boundary, tags): (Option<&String>, Option<&file::TagMap>),
         policies: Option<&BTreeSet<String>>,
     ) -> anyhow::Result<()> {
-        let (client, principal, old) =
-            (self.client, || name.to_owned(), &current.permissions_boundary);
+        let (principal, old) = (|| name.to_owned(), &current.permissions_boundary);
         if let Some(new) = changed_value(boundary, old) {
             if !new.is_empty() {
                 self.require_policy(new, &current.arn).await?;
@@ -78,22 +69,19 @@ impl ApplyPlan<'_> {
                 policy_name: new.clone(),
                 replace: !new.is_empty() && !old.is_empty(),
             };
-            self.add_change(
-                format!("boundary {old:?} → {new:?}"),
-                client.set_permissions_boundary(request),
-            );
+            self.add_change(format!("boundary {old:?} → {new:?}"), request);
         }
         let (tags, tag_keys) = tag_difference(tags, &current.tags);
         if !tag_keys.is_empty() {
             self.add_change(
                 format!("remove tags {}", tag_keys.join(", ")),
-                client.untag_user(UntagUserRequest { principal: principal(), tag_keys }),
+                UntagUserRequest { principal: principal(), tag_keys },
             );
         }
         if !tags.is_empty() {
             self.add_change(
                 format!("set tags {}", tags_text(&tags)),
-                client.tag_user(TagUserRequest { principal: principal(), tags }),
+                TagUserRequest { principal: principal(), tags },
             );
         }
         self.note_inline_policies(policies, &current.inline_policy_names);
@@ -103,18 +91,18 @@ impl ApplyPlan<'_> {
 
     /// Plans creating a user if it is missing, and the changes to its boundary, tags, policies,
     /// groups, fixed roles and login.
-    pub(super) async fn plan_user(
+    pub(crate) async fn plan_user(
         &mut self,
         file: &File,
         name: &str,
         user: &file::User,
     ) -> anyhow::Result<()> {
-        let (client, principal) = (self.client, || format!("user/{name}"));
+        let (host, principal) = (self.host, || format!("user/{name}"));
         let current = self
             .existing_or_creatable(
                 "user",
                 name,
-                client.get_user(GetUserRequest { principal: principal() }).await,
+                host.call(GetUserRequest { principal: principal() }).await,
             )?
             .and_then(|it| it.user);
         self.check_team(name, current.as_ref().map(|user| &user.arn)).await?;
@@ -127,7 +115,7 @@ impl ApplyPlan<'_> {
                 path: self.path_for_new(),
                 permissions_boundary: self.boundary_for_new(),
             };
-            self.add_change("create", client.create_user(request));
+            self.add_change("create", request);
             self.register_new_principal(name)
         });
         self.plan_principal_settings(
@@ -152,7 +140,6 @@ impl ApplyPlan<'_> {
         user: &file::User,
         current: &User,
     ) -> anyhow::Result<()> {
-        let client = self.client;
         let principal = || format!("user/{name}");
         let (to_add, to_remove) = list_difference(user.groups.as_ref(), &current.group_names);
         for group_name in to_add {
@@ -164,10 +151,7 @@ impl ApplyPlan<'_> {
             }
             self.add_change(
                 format!("add to {group_name}"),
-                client.add_user_to_group(AddUserToGroupRequest {
-                    group_name,
-                    principal: principal(),
-                }),
+                AddUserToGroupRequest { group_name, principal: principal() },
             );
         }
         for group_name in to_remove {
@@ -179,10 +163,7 @@ impl ApplyPlan<'_> {
             let change = format!("remove from {group_name}");
             self.add_change(
                 change,
-                client.remove_user_from_group(RemoveUserFromGroupRequest {
-                    group_name,
-                    principal: principal(),
-                }),
+                RemoveUserFromGroupRequest { group_name, principal: principal() },
             );
         }
         let roles: Vec<_> =
@@ -191,19 +172,13 @@ impl ApplyPlan<'_> {
         for role in to_add {
             self.add_change(
                 format!("give the role {role}"),
-                client.attach_role(AttachRoleRequest {
-                    principal: principal(),
-                    role: parse_fixed_role(&role)?,
-                }),
+                AttachRoleRequest { principal: principal(), role: parse_fixed_role(&role)? },
             );
         }
         for role in to_remove {
             self.add_change(
                 format!("take the role {role}"),
-                client.detach_role(DetachRoleRequest {
-                    principal: principal(),
-                    role: parse_fixed_role(&role)?,
-                }),
+                DetachRoleRequest { principal: principal(), role: parse_fixed_role(&role)? },
             );
         }
         if let Some(&allowed) =
@@ -218,17 +193,14 @@ impl ApplyPlan<'_> {
                 allowed,
                 ..Default::default()
             };
-            self.add_change(
-                format!("certificate_login → {allowed}"),
-                client.set_certificate_login(request),
-            );
+            self.add_change(format!("certificate_login → {allowed}"), request);
         }
         Ok(())
     }
 
     /// Plans creating or updating an IAM role, and the changes to its boundary, tags and policies.
-    pub(super) async fn plan_role(&mut self, name: &str, role: &file::Role) -> anyhow::Result<()> {
-        let (client, principal, trust) = (self.client, format!("role/{name}"), &role.trust.0);
+    pub(crate) async fn plan_role(&mut self, name: &str, role: &file::Role) -> anyhow::Result<()> {
+        let (host, principal, trust) = (self.host, format!("role/{name}"), &role.trust.0);
         let seconds = role
             .max_session
             .as_deref()
@@ -244,7 +216,7 @@ impl ApplyPlan<'_> {
             .existing_or_creatable(
                 "role",
                 name,
-                client.get_role(GetRoleRequest { role: principal.clone() }).await,
+                host.call(GetRoleRequest { role: principal.clone() }).await,
             )?
             .and_then(|it| it.role);
         let tags = self
@@ -280,10 +252,7 @@ impl ApplyPlan<'_> {
             ];
             let parts: Vec<_> = parts.into_iter().flatten().collect();
             if !parts.is_empty() {
-                self.add_change(
-                    parts.join(", "),
-                    client.update_role(request).map_ok(|it| print_advice(&it.advice)),
-                );
+                self.add_change(parts.join(", "), request);
                 self.attach_diff(&current.trust_policy, trust);
             }
         } else {
@@ -296,11 +265,7 @@ impl ApplyPlan<'_> {
                 path: self.path_for_new(),
                 permissions_boundary: self.boundary_for_new(),
             };
-            self.add_change("create", async move {
-                let response = client.create_role(request).await?;
-                print_advice(&response.advice);
-                anyhow::Ok(())
-            });
+            self.add_change("create", request);
             self.attach_diff("", trust);
         }
         let current = current

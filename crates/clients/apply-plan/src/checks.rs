@@ -4,27 +4,29 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
-use strongroom_admin_workflows::names;
+use strongroom_admin_workflows::{
+    found, names,
+    optional::look_up,
+    teams,
+    v1::{self, GetUserRequest, Role},
+};
 use strongroom_base::{
     fields::{self, FieldProblem},
     limits,
 };
-use strongroom_client::proto::{self, GetUserRequest, Role};
 use strongroom_crypto::{KeySpec, KeyUsage};
 use strongroom_policy::{Action, PolicyCaller, PolicyDocument, PolicyKind, Team};
 
-use super::{
-    ApplyPlan, OWNER_TAG,
+use crate::{
+    ApplyHost, ApplyPlan, OWNER_TAG,
     file::{self, File},
-    none_if_not_found,
 };
-use crate::workflows::look_up;
 
 /// The maximum length of an apply file's `owner`, and of the name of a grant in it.
 const OWNER_CHARS_MAX: usize = 64;
 
 /// Runs the checks of an apply file's names, limits and providers that need no cluster.
-pub(super) fn check_file(file: &File) -> anyhow::Result<()> {
+pub(crate) fn check_file(file: &File) -> anyhow::Result<()> {
     if let Some(owner) = &file.owner {
         ensure!(
             is_valid_identifier(owner),
@@ -98,7 +100,7 @@ fn check_description(description: Option<&str>, chars_max: usize) -> anyhow::Res
 
 /// Refuses a key usage that the key spec does not support. An unspecified spec or usage defaults to
 /// that of a symmetric encryption key.
-pub(super) fn check_key_kind(spec: proto::KeySpec, usage: proto::KeyUsage) -> anyhow::Result<()> {
+pub(crate) fn check_key_kind(spec: v1::KeySpec, usage: v1::KeyUsage) -> anyhow::Result<()> {
     let spec = KeySpec::from_number(spec as u32).unwrap_or(KeySpec::SymmetricDefault);
     let usage = KeyUsage::from_number(usage as u32).unwrap_or(KeyUsage::EncryptDecrypt);
     ensure!(
@@ -146,10 +148,10 @@ fn check_identity_provider(provider: &file::Provider) -> anyhow::Result<()> {
     Ok(())
 }
 
-impl ApplyPlan<'_> {
+impl<H: ApplyHost> ApplyPlan<'_, H> {
     /// Checks the policy document `wanted`, which will replace `present`, and remembers it for
     /// later notes. `present` is empty for a new document.
-    pub(super) async fn check_document(
+    pub(crate) async fn check_document(
         &mut self,
         kind: PolicyKind,
         present: &str,
@@ -185,19 +187,19 @@ impl ApplyPlan<'_> {
 
     /// Checks that a user or role exists, or that the plan creates it. `name` is `NAME`,
     /// `role/NAME` or an ARN.
-    pub(super) async fn require_principal(&self, name: &str) -> anyhow::Result<()> {
+    pub(crate) async fn require_principal(&self, name: &str) -> anyhow::Result<()> {
         if self.new_principals.contains(&names::principal(name)) {
             return Ok(());
         }
         // A caller may refer to a user without permission to read that user.
-        let found = look_up(self.client, GetUserRequest { principal: name.to_owned() }).await;
-        super::require_exists(none_if_not_found(found)?.is_some(), "user or role", name)
+        let user = look_up(self.host, GetUserRequest { principal: name.to_owned() }).await;
+        require_exists(found::<H, _>(user)?.is_some(), "user or role", name)
     }
 
     /// Refuses to give a team's policy or group to somebody outside the team. `holder_arn` is empty
     /// for a user, role or group that does not exist yet, which will get the team of the file or of
     /// the caller.
-    pub(super) async fn require_same_team(
+    pub(crate) async fn require_same_team(
         &self,
         arn: &str,
         holder_arn: &str,
@@ -207,8 +209,7 @@ impl ApplyPlan<'_> {
             if holder_arn.is_empty() { self.team_of_new() } else { Team::from_arn(holder_arn) };
         if let Some(team) = Team::from_arn(arn)
             && holder_team.as_ref() != Some(&team)
-            && let Ok(Some(_)) =
-                look_up(self.client, strongroom_admin_workflows::teams::policy_request(&team)).await
+            && let Ok(Some(_)) = look_up(self.host, teams::policy_request(&team)).await
         {
             bail!("only the team {} can have {arn}", team.name());
         }
@@ -217,10 +218,10 @@ impl ApplyPlan<'_> {
 
     /// Checks that a policy exists or is defined in the file, and that it may be attached to
     /// `holder_arn`.
-    pub(super) async fn require_policy(&self, name: &str, holder_arn: &str) -> anyhow::Result<()> {
+    pub(crate) async fn require_policy(&self, name: &str, holder_arn: &str) -> anyhow::Result<()> {
         match self.fetch_policy(name).await? {
             Some(policy) => self.require_same_team(&policy.arn, holder_arn).await,
-            None => super::require_exists(self.file.policies.contains_key(name), "policy", name),
+            None => require_exists(self.file.policies.contains_key(name), "policy", name),
         }
     }
 
@@ -229,4 +230,10 @@ impl ApplyPlan<'_> {
         let part = |index| self.caller.arn.split(':').nth(index).unwrap_or_default();
         format!("arn:{}:iam::{}:{resource}", part(1), part(4))
     }
+}
+
+/// Fails if something that an apply file refers to is neither in that file nor in the cluster.
+pub(crate) fn require_exists(exists: bool, what: &str, name: &str) -> anyhow::Result<()> {
+    ensure!(exists, "neither the file nor the cluster has the {what} {name}");
+    Ok(())
 }
