@@ -14,9 +14,10 @@ use crate::{
     reads::find,
 };
 
-impl<'a, H: ApplyHost> ApplyPlan<'a, H> {
+impl<H: ApplyHost> ApplyPlan<'_, H> {
     /// Plans the changes of policies, identity providers, groups, users and roles, in that order.
-    pub(crate) async fn plan_access(&mut self, file: &'a File) -> anyhow::Result<()> {
+    pub(crate) async fn plan_access(&mut self) -> anyhow::Result<()> {
+        let file = self.file;
         for (name, DocumentSource(wanted)) in &file.policies {
             self.subject = format!("policy {name}");
             let current = self.fetch_policy(name).await?;
@@ -47,31 +48,17 @@ impl<'a, H: ApplyHost> ApplyPlan<'a, H> {
             self.check_team(name, current.as_ref().map(|group| &group.arn)).await?;
             let tags = self.owner_tags_for_creation(current.as_ref().map(|group| &group.tags))?;
             if current.is_none() {
-                let request = CreateGroupRequest {
-                    group_name: name.clone(),
-                    tags,
-                    path: self.path_for_new(),
-                };
-                self.add_change("create", request);
+                let (group_name, path) = (name.clone(), self.path_for_new());
+                self.add_change("create", CreateGroupRequest { group_name, tags, path });
             }
-            let current = current.unwrap_or_default();
-            self.note_inline_policies(group.policies.as_ref(), &current.inline_policy_names);
-            check_policy_count(
-                group.policies.as_ref(),
-                &current.policy_names,
-                &current.inline_policy_names,
-            )?;
-            self.plan_attachments(
-                &current.arn,
-                (name, true),
-                group.policies.as_ref(),
-                &current.policy_names,
-            )
-            .await?;
+            let Group { arn, policy_names, inline_policy_names, .. } = current.unwrap_or_default();
+            let wanted = group.policies.as_ref();
+            self.check_policy_list(wanted, &policy_names, &inline_policy_names)?;
+            self.plan_attachments(&format!("group/{name}"), &arn, wanted, &policy_names).await?;
         }
         for (name, user) in &file.users {
             self.subject = format!("user {name}");
-            self.plan_user(file, name, user).await?;
+            self.plan_user(name, user).await?;
         }
         for (name, role) in roles_in_trust_order(file)? {
             self.subject = format!("role {name}");
@@ -100,11 +87,8 @@ impl<'a, H: ApplyHost> ApplyPlan<'a, H> {
         let all = list_all(self.host, ListIdentityProvidersRequest::default()).await?;
         for (url, provider) in &file.providers {
             self.subject = format!("provider {url}");
-            self.plan_identity_provider(
-                url,
-                provider,
-                all.iter().find(|current| current.url == *url),
-            )?;
+            let current = all.iter().find(|current| current.url == *url);
+            self.plan_identity_provider(url, provider, current)?;
         }
         Ok(())
     }
@@ -160,12 +144,21 @@ impl<'a, H: ApplyHost> ApplyPlan<'a, H> {
         Ok(())
     }
 
-    /// Adds a note that a complete list of `policies` in the file leaves inline policies as they are.
-    pub(crate) fn note_inline_policies(
+    /// Checks that a user, role or group stays within the limit on policies, and notes that a
+    /// complete list in the file leaves `inline` policies as they are.
+    pub(crate) fn check_policy_list(
         &mut self,
         wanted: Option<&BTreeSet<String>>,
+        current: &[String],
         inline: &[String],
-    ) {
+    ) -> anyhow::Result<()> {
+        // Policies that will be detached count too, because the new ones are attached first.
+        let count = list_difference(wanted, current).0.len() + current.len() + inline.len();
+        let max = strongroom_base::limits::POLICIES_OF_ONE_MAX;
+        ensure!(
+            count <= max,
+            "it would have {count} policies, counting those that are detached afterwards: at most {max} fit"
+        );
         if wanted.is_some() && !inline.is_empty() {
             self.unmanaged_access_notes.push(format!(
                 "{} keeps inline policies, which `policies` does not cover: {}. See `strongroom policy inline delete --help`",
@@ -173,58 +166,51 @@ impl<'a, H: ApplyHost> ApplyPlan<'a, H> {
                 inline.join(", ")
             ));
         }
+        Ok(())
     }
 
-    /// Plans which policies to attach to and detach from a user, role or group. Attaching comes
+    /// Plans which policies to attach to and detach from a user, role or `group/NAME`. Attaching comes
     /// first, so that a `Deny` which moves to another policy is always in force.
     pub(crate) async fn plan_attachments(
         &mut self,
+        holder: &str,
         holder_arn: &str,
-        (holder, is_group): (&str, bool),
         wanted: Option<&BTreeSet<String>>,
         current: &[String],
     ) -> anyhow::Result<()> {
-        use {attach_policy_request::Holder as To, detach_policy_request::Holder as From};
         let (to_attach, to_detach) = list_difference(wanted, current);
         for policy_name in to_attach {
             self.require_policy(&policy_name, holder_arn).await?;
-            let holder =
-                Some(if is_group { To::GroupName } else { To::Principal }(holder.to_owned()));
-            self.add_change(
-                format!("attach {policy_name}"),
-                AttachPolicyRequest { policy_name, holder },
-            );
+            self.add_change(format!("attach {policy_name}"), attach(holder, &policy_name));
         }
         for policy_name in to_detach {
             if self.team.is_some() {
                 self.require_policy(&policy_name, holder_arn).await?;
             }
-            let holder =
-                Some(if is_group { From::GroupName } else { From::Principal }(holder.to_owned()));
-            self.add_change(
-                format!("detach {policy_name}"),
-                DetachPolicyRequest { policy_name, holder },
-            );
+            self.add_change(format!("detach {policy_name}"), detach(holder, &policy_name));
         }
         Ok(())
     }
 }
 
-/// Checks that a user, role or group stays within the limit on policies. The count includes
-/// policies that will be detached, because the new ones are attached first so that no `Deny` is
-/// missing in between.
-pub(crate) fn check_policy_count(
-    wanted: Option<&BTreeSet<String>>,
-    current: &[String],
-    inline: &[String],
-) -> anyhow::Result<()> {
-    let max = strongroom_base::limits::POLICIES_OF_ONE_MAX;
-    let count = list_difference(wanted, current).0.len() + current.len() + inline.len();
-    ensure!(
-        count <= max,
-        "it would have {count} policies, counting those that are detached afterwards: at most {max} fit"
-    );
-    Ok(())
+/// Attaches a policy to a user, a role or `group/NAME`.
+fn attach(holder: &str, policy_name: &str) -> Action {
+    use attach_policy_request::Holder;
+    let holder = match holder.strip_prefix("group/") {
+        Some(group) => Holder::GroupName(group.to_owned()),
+        None => Holder::Principal(holder.to_owned()),
+    };
+    AttachPolicyRequest { policy_name: policy_name.to_owned(), holder: Some(holder) }.into()
+}
+
+/// Detaches a policy from a user, a role or `group/NAME`.
+pub(crate) fn detach(holder: &str, policy_name: &str) -> Action {
+    use detach_policy_request::Holder;
+    let holder = match holder.strip_prefix("group/") {
+        Some(group) => Holder::GroupName(group.to_owned()),
+        None => Holder::Principal(holder.to_owned()),
+    };
+    DetachPolicyRequest { policy_name: policy_name.to_owned(), holder: Some(holder) }.into()
 }
 
 /// Orders the file's roles so that each comes after the roles that it trusts, because a trust

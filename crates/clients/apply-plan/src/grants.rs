@@ -15,7 +15,7 @@ use strongroom_policy::GrantContextConstraint;
 
 use crate::{
     Action, ApplyHost, ApplyPlan,
-    file::{File, Key},
+    file::Key,
     keys::{ExistingKey, PlannedKey},
     reads::read_in_groups,
 };
@@ -104,10 +104,11 @@ impl Grant {
     }
 }
 
-impl<'a, H: ApplyHost> ApplyPlan<'a, H> {
+impl<H: ApplyHost> ApplyPlan<'_, H> {
     /// Checks the grantees of the file at once, up to the first failure, because in an outage each
     /// check waits for its timeout. The rest are checked with their grants, which the error names.
-    pub(crate) async fn check_grantees(&mut self, file: &'a File) {
+    pub(crate) async fn check_grantees(&mut self) {
+        let file = self.file;
         let grants = file.keys.values().flat_map(|key| key.grants.values());
         let plan = &*self;
         let checks =
@@ -187,9 +188,8 @@ impl<'a, H: ApplyHost> ApplyPlan<'a, H> {
             // for approval.
             let mut actions = Vec::from_iter(same.is_empty().then(|| Action::from(request)));
             for GrantListEntry { grant_id, .. } in stale {
-                actions.push(
-                    RevokeGrantRequest { key_id: planned.id(), grant_id, dry_run: false }.into(),
-                );
+                let key_id = planned.id();
+                actions.push(RevokeGrantRequest { key_id, grant_id, dry_run: false }.into());
             }
             self.add_key_change(planned, change, actions);
         }

@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use anyhow::{Context as _, ensure};
 use futures::StreamExt as _;
 use strongroom_admin_workflows::{pages::list_all, teams, v1::*};
+use strongroom_base::KeyId;
 
 use crate::{
     Action, ApplyHost, ApplyPlan,
     differences::{canonical_json, changed_value, tag_difference, tags_text},
-    file::{File, Key, client_token_prefix, full_alias_name},
+    file::{Key, client_token_prefix, full_alias_name},
     reads::{find, read_in_groups},
 };
 
@@ -139,13 +140,13 @@ async fn first_material_id(host: &impl ApplyHost, key: &KeyMetadata) -> anyhow::
     Ok(first.context("the server sent no version")?.key_material_id)
 }
 
-impl<'a, H: ApplyHost> ApplyPlan<'a, H> {
+impl<H: ApplyHost> ApplyPlan<'_, H> {
     /// Plans the changes to all keys in the file, and then to its further aliases.
-    pub(crate) async fn plan_keys(&mut self, file: &'a File) -> anyhow::Result<()> {
-        let host = self.host;
+    pub(crate) async fn plan_keys(&mut self) -> anyhow::Result<()> {
+        let (host, file) = (self.host, self.file);
         let mut ids = BTreeMap::new();
         let mut names_by_id = BTreeMap::new();
-        self.check_grantees(file).await;
+        self.check_grantees().await;
         let is_for_team = self.team.is_some();
         let mut keys = read_in_groups(&file.keys, |(name, key)| async move {
             (name, key, ExistingKey::read(host, (name, key), is_for_team).await)
@@ -178,30 +179,18 @@ impl<'a, H: ApplyHost> ApplyPlan<'a, H> {
         }
         for (name, target) in &file.aliases {
             self.subject = full_alias_name(name);
-            let id = match ids.get(&full_alias_name(target)) {
-                Some(id) => id.clone(),
-                None => {
-                    let is_id = target.starts_with("arn:")
-                        || target.parse::<strongroom_base::KeyId>().is_ok();
-                    let key = describe_key_if_exists(
-                        host,
-                        if is_id { target.clone() } else { full_alias_name(target) },
-                    )
-                    .await?;
-                    ensure!(
-                        !file
-                            .aliases
-                            .keys()
-                            .any(|it| full_alias_name(it) == full_alias_name(target)),
-                        "it must name a key, not another alias of the file"
-                    );
-                    PlannedKey::Existing(
-                        key.with_context(|| {
-                            format!("neither the file nor the cluster has the key {target}")
-                        })?
-                        .key_id,
-                    )
-                }
+            let alias = full_alias_name(target);
+            let id = if let Some(id) = ids.get(&alias) {
+                id.clone()
+            } else {
+                ensure!(
+                    file.aliases.keys().all(|other| full_alias_name(other) != alias),
+                    "it must name a key, not another alias of the file"
+                );
+                let is_id = target.starts_with("arn:") || target.parse::<KeyId>().is_ok();
+                let key = describe_key_if_exists(host, if is_id { target.clone() } else { alias });
+                let missing = format!("neither the file nor the cluster has the key {target}");
+                PlannedKey::Existing(key.await?.context(missing)?.key_id)
             };
             let current = describe_key_if_exists(host, full_alias_name(name)).await?;
             if let PlannedKey::Existing(key_id) = &id {
@@ -257,7 +246,7 @@ impl<'a, H: ApplyHost> ApplyPlan<'a, H> {
     async fn plan_existing_key(
         &mut self,
         name: &str,
-        key: &'a Key,
+        key: &Key,
         existing: &ExistingKey,
     ) -> anyhow::Result<PlannedKey> {
         let current = &existing.metadata;

@@ -88,10 +88,9 @@ impl<'a, H: ApplyHost> ApplyPlan<'a, H> {
     }
 
     async fn plan_file(&mut self) -> anyhow::Result<()> {
-        let file = self.file;
-        let Some(cluster) = &file.cluster else {
-            self.plan_access(file).await?;
-            return self.plan_keys(file).await;
+        let Some(cluster) = &self.file.cluster else {
+            self.plan_access().await?;
+            return self.plan_keys().await;
         };
         // No key can be created until it has backups, or somebody has accepted that it has none.
         self.plan_audit_settings(cluster).await?;
@@ -100,8 +99,8 @@ impl<'a, H: ApplyHost> ApplyPlan<'a, H> {
         // This acceptance names the users of its moment, so it must follow those of the file.
         let (late_risks, risks) = risks.into_iter().partition(|risk| risk.risk_id == RISK_ALL_KEYS);
         self.plan_risks(risks);
-        self.plan_access(file).await?;
-        self.plan_keys(file).await?;
+        self.plan_access().await?;
+        self.plan_keys().await?;
         self.plan_risks(late_risks);
         // The rule comes last, so that the file's other changes need no approval under it.
         self.plan_approval_rule(cluster).await

@@ -8,10 +8,9 @@ use strongroom_policy::PolicyKind;
 
 use crate::{
     ApplyHost, ApplyPlan,
-    access::check_policy_count,
     checks::require_exists,
     differences::{canonical_json, changed_value, list_difference, tag_difference, tags_text},
-    file::{self, File},
+    file,
 };
 
 /// Converts the name of a fixed role in an apply file, such as `auditor`, to its protobuf number.
@@ -73,38 +72,23 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
         }
         let (tags, tag_keys) = tag_difference(tags, &current.tags);
         if !tag_keys.is_empty() {
-            self.add_change(
-                format!("remove tags {}", tag_keys.join(", ")),
-                UntagUserRequest { principal: principal(), tag_keys },
-            );
+            let change = format!("remove tags {}", tag_keys.join(", "));
+            self.add_change(change, UntagUserRequest { principal: principal(), tag_keys });
         }
         if !tags.is_empty() {
-            self.add_change(
-                format!("set tags {}", tags_text(&tags)),
-                TagUserRequest { principal: principal(), tags },
-            );
+            let change = format!("set tags {}", tags_text(&tags));
+            self.add_change(change, TagUserRequest { principal: principal(), tags });
         }
-        self.note_inline_policies(policies, &current.inline_policy_names);
-        check_policy_count(policies, &current.policy_names, &current.inline_policy_names)?;
-        self.plan_attachments(&current.arn, (name, false), policies, &current.policy_names).await
+        self.check_policy_list(policies, &current.policy_names, &current.inline_policy_names)?;
+        self.plan_attachments(name, &current.arn, policies, &current.policy_names).await
     }
 
     /// Plans creating a user if it is missing, and the changes to its boundary, tags, policies,
     /// groups, fixed roles and login.
-    pub(crate) async fn plan_user(
-        &mut self,
-        file: &File,
-        name: &str,
-        user: &file::User,
-    ) -> anyhow::Result<()> {
-        let (host, principal) = (self.host, || format!("user/{name}"));
-        let current = self
-            .existing_or_creatable(
-                "user",
-                name,
-                host.call(GetUserRequest { principal: principal() }).await,
-            )?
-            .and_then(|it| it.user);
+    pub(crate) async fn plan_user(&mut self, name: &str, user: &file::User) -> anyhow::Result<()> {
+        let principal = || format!("user/{name}");
+        let response = self.host.call(GetUserRequest { principal: principal() }).await;
+        let current = self.existing_or_creatable("user", name, response)?.and_then(|it| it.user);
         self.check_team(name, current.as_ref().map(|user| &user.arn)).await?;
         let planned = self.changes.len();
         let tags = self.owner_tags_for_principal(current.as_ref())?;
@@ -124,7 +108,7 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
             user.policies.as_ref(),
         )
         .await?;
-        self.plan_groups_roles_and_login(file, name, user, &current).await?;
+        self.plan_groups_roles_and_login(name, user, &current).await?;
         ensure!(
             self.changes.len() == planned || !self.is_beyond_team(&current),
             "it has a fixed role, so a team's file can't change it"
@@ -135,7 +119,7 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
     /// Plans the changes to a user's groups, fixed roles and certificate login.
     async fn plan_groups_roles_and_login(
         &mut self,
-        file: &File,
+
         name: &str,
         user: &file::User,
         current: &User,
@@ -143,16 +127,13 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
         let principal = || format!("user/{name}");
         let (to_add, to_remove) = list_difference(user.groups.as_ref(), &current.group_names);
         for group_name in to_add {
+            let is_declared = self.file.groups.contains_key(&group_name);
             match self.fetch_group(&group_name).await? {
                 Some(group) => self.require_same_team(&group.arn, &current.arn).await?,
-                None => {
-                    require_exists(file.groups.contains_key(&group_name), "group", &group_name)?
-                }
+                None => require_exists(is_declared, "group", &group_name)?,
             }
-            self.add_change(
-                format!("add to {group_name}"),
-                AddUserToGroupRequest { group_name, principal: principal() },
-            );
+            let change = format!("add to {group_name}");
+            self.add_change(change, AddUserToGroupRequest { group_name, principal: principal() });
         }
         for group_name in to_remove {
             if let Some(group) =
@@ -161,25 +142,21 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
                 self.require_team_may_give(&group.arn)?;
             }
             let change = format!("remove from {group_name}");
-            self.add_change(
-                change,
-                RemoveUserFromGroupRequest { group_name, principal: principal() },
-            );
+            let request = RemoveUserFromGroupRequest { group_name, principal: principal() };
+            self.add_change(change, request);
         }
         let roles: Vec<_> =
             current.roles.iter().map(|role| names::fixed_role_name(*role).to_owned()).collect();
         let (to_add, to_remove) = list_difference(user.roles.as_ref(), &roles);
         for role in to_add {
-            self.add_change(
-                format!("give the role {role}"),
-                AttachRoleRequest { principal: principal(), role: parse_fixed_role(&role)? },
-            );
+            let change = format!("give the role {role}");
+            let role = parse_fixed_role(&role)?;
+            self.add_change(change, AttachRoleRequest { principal: principal(), role });
         }
         for role in to_remove {
-            self.add_change(
-                format!("take the role {role}"),
-                DetachRoleRequest { principal: principal(), role: parse_fixed_role(&role)? },
-            );
+            let change = format!("take the role {role}");
+            let role = parse_fixed_role(&role)?;
+            self.add_change(change, DetachRoleRequest { principal: principal(), role });
         }
         if let Some(&allowed) =
             changed_value(user.certificate_login.as_ref(), &current.certificate_login)
@@ -188,11 +165,8 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
                 !allowed || !current.has_reused_name,
                 "a deleted user had its name: run `strongroom user certificate-login {name} on --certificate-id ID`"
             );
-            let request = SetCertificateLoginRequest {
-                principal: principal(),
-                allowed,
-                ..Default::default()
-            };
+            let principal = principal();
+            let request = SetCertificateLoginRequest { principal, allowed, ..<_>::default() };
             self.add_change(format!("certificate_login → {allowed}"), request);
         }
         Ok(())
@@ -200,32 +174,19 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
 
     /// Plans creating or updating an IAM role, and the changes to its boundary, tags and policies.
     pub(crate) async fn plan_role(&mut self, name: &str, role: &file::Role) -> anyhow::Result<()> {
-        let (host, principal, trust) = (self.host, format!("role/{name}"), &role.trust.0);
-        let seconds = role
-            .max_session
-            .as_deref()
-            .map(span_seconds)
-            .transpose()
-            .map_err(anyhow::Error::msg)?;
+        let (principal, trust) = (format!("role/{name}"), &role.trust.0);
+        let seconds = role.max_session.as_deref().map(span_seconds);
+        let seconds = seconds.transpose().map_err(anyhow::Error::msg)?;
         ensure!(
             seconds.is_none_or(|it| (3600..=43_200).contains(&it)),
             "max_session must be from 1h to 12h"
         );
         let seconds = seconds.map(|it| it as u32);
-        let current = self
-            .existing_or_creatable(
-                "role",
-                name,
-                host.call(GetRoleRequest { role: principal.clone() }).await,
-            )?
-            .and_then(|it| it.role);
-        let tags = self
-            .owner_tags_for_principal(current.as_ref().and_then(|role| role.principal.as_ref()))?;
-        self.check_team(
-            name,
-            current.as_ref().and_then(|role| Some(&role.principal.as_ref()?.arn)),
-        )
-        .await?;
+        let response = self.host.call(GetRoleRequest { role: principal.clone() }).await;
+        let current = self.existing_or_creatable("role", name, response)?.and_then(|it| it.role);
+        let present = current.as_ref().and_then(|role| role.principal.as_ref());
+        let tags = self.owner_tags_for_principal(present)?;
+        self.check_team(name, present.map(|principal| &principal.arn)).await?;
         let present_trust = current.as_ref().map_or("", |role| &role.trust_policy);
         if canonical_json(present_trust) != canonical_json(trust) {
             self.check_document(PolicyKind::Trust, present_trust, trust).await?;

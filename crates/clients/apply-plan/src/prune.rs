@@ -192,11 +192,8 @@ impl<'a, H: ApplyHost> ApplyPlan<'a, H> {
     ) -> anyhow::Result<Vec<RemainingHolder>> {
         let (mut leaving, mut staying): (Vec<_>, Vec<_>) =
             principals.into_iter().partition(|principal| self.was_removed_from_file(principal));
-        staying.extend(
-            self.new_principals
-                .iter()
-                .map(|name| ExistingPrincipal { name: name.clone(), ..<_>::default() }),
-        );
+        let new = self.new_principals.iter().cloned();
+        staying.extend(new.map(|name| ExistingPrincipal { name, ..<_>::default() }));
 
         // Keeping a role also keeps the principals that it trusts, so loop until nothing more is
         // kept.
@@ -217,10 +214,9 @@ impl<'a, H: ApplyHost> ApplyPlan<'a, H> {
             for principal in std::mem::take(&mut leaving) {
                 self.subject = principal.subject();
                 if let Some(reason) = self.reason_to_keep(&principal, references).await? {
-                    self.host.warn(&format!(
-                        "{} is not pruned: {reason}. It keeps its access",
-                        self.subject
-                    ));
+                    let subject = &self.subject;
+                    self.host
+                        .warn(&format!("{subject} is not pruned: {reason}. It keeps its access"));
                     self.kept_leavers.push(principal.name.clone());
                     staying.push(principal);
                 } else {
@@ -330,12 +326,8 @@ impl<'a, H: ApplyHost> ApplyPlan<'a, H> {
     /// to `holders`.
     async fn prune_groups(&mut self, holders: &mut Vec<RemainingHolder>) -> anyhow::Result<()> {
         let mut groups = list_all(self.host, ListGroupsRequest::default()).await?;
-        groups.extend(
-            self.file
-                .groups
-                .keys()
-                .map(|name| Group { group_name: name.clone(), ..<_>::default() }),
-        );
+        let declared = self.file.groups.keys().cloned();
+        groups.extend(declared.map(|group_name| Group { group_name, ..<_>::default() }));
         groups.sort_by(|one, other| one.group_name.cmp(&other.group_name));
         groups.dedup_by(|one, other| one.group_name == other.group_name);
         for group in groups {
@@ -420,13 +412,11 @@ impl<'a, H: ApplyHost> ApplyPlan<'a, H> {
     /// Plans detaching and deleting the policies that were removed from the file, unless a
     /// remaining user, role or group needs them.
     async fn prune_policies(&mut self, holders: &[RemainingHolder]) -> anyhow::Result<()> {
-        let listed = list_all(self.host, ListPoliciesRequest::default())
-            .await?
-            .into_iter()
-            .filter(|policy| policy.created_ms > 0);
-        for (name, arn) in
-            listed.map(|policy| (policy.policy_name, policy.arn)).collect::<BTreeSet<_>>()
-        {
+        let mut listed = list_all(self.host, ListPoliciesRequest::default()).await?;
+        // Built-in policies have no time of creation.
+        listed.retain(|policy| policy.created_ms > 0);
+        listed.sort_by(|one, other| one.policy_name.cmp(&other.policy_name));
+        for Policy { policy_name: name, arn, .. } in listed {
             if self.file.policies.contains_key(&name)
                 || !self.owns(&arn, &self.fetch_policy(&name).await?.unwrap_or_default().tags)
             {

@@ -27,6 +27,16 @@ fn parse_setting<T, E: ToString>(
     text.map(parse).transpose().map_err(|error| anyhow::anyhow!("{key}: {}", error.to_string()))
 }
 
+fn retention_text(retention: AuditRetention) -> String {
+    let AuditRetention { max_age_seconds, max_bytes, discard_unarchived } = retention;
+    let parts = [
+        (max_age_seconds > 0).then(|| span_text(max_age_seconds.saturating_mul(1000))),
+        (max_bytes > 0).then(|| format!("{:.2}", ByteSize(max_bytes).display().iec())),
+        discard_unarchived.then(|| "discard if the archive fails".to_owned()),
+    ];
+    Vec::from_iter(parts.into_iter().flatten()).join(", ")
+}
+
 impl<H: ApplyHost> ApplyPlan<'_, H> {
     /// Plans turning the second-person rule on or off.
     pub(crate) async fn plan_approval_rule(&mut self, cluster: &Cluster) -> anyhow::Result<()> {
@@ -91,23 +101,18 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
         // As on the command line, the hold is turned on and off together with copying.
         let present_hold =
             current.filter(|it| it.continuous()).map(BackupSchedule::hold_new_material);
+        let every = parse_setting("every", backups.every.as_deref(), parse_hours)?;
+        let keep_log =
+            parse_setting("keep_log", backups.keep_log.as_deref(), parse_keep_log_hours)?;
+        let hold = backups.hold_new_material.unwrap_or(continuous && present_hold.unwrap_or(true));
         let wanted = BackupSchedule {
-            every_hours: parse_setting("every", backups.every.as_deref(), parse_hours)?
-                .or(current.map(|it| it.every_hours))
-                .unwrap_or(24),
+            every_hours: every.or(current.map(|it| it.every_hours)).unwrap_or(24),
             keep: backups.keep.or(current.map(|it| it.keep)).unwrap_or(30),
             destination: backups.destination.clone(),
             object_store: host.object_store(&backups.destination, &backups.store)?,
             continuous: Some(continuous),
-            hold_new_material: backups
-                .hold_new_material
-                .or(Some(continuous && present_hold.unwrap_or(true))),
-            keep_log_hours: parse_setting(
-                "keep_log",
-                backups.keep_log.as_deref(),
-                parse_keep_log_hours,
-            )?
-            .or(current.and_then(|it| it.keep_log_hours)),
+            hold_new_material: Some(hold),
+            keep_log_hours: keep_log.or(current.and_then(|it| it.keep_log_hours)),
         };
         let text = |it: &BackupSchedule| {
             let mut parts =
@@ -175,11 +180,8 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
                 || current.archive_is_default
                 || has_never_worked
             {
-                let change = format!(
-                    "{} → {}",
-                    current.archive.as_ref().map_or("none", |it| &it.destination),
-                    wanted.destination
-                );
+                let before = current.archive.as_ref().map_or("none", |it| &it.destination);
+                let change = format!("{before} → {}", wanted.destination);
                 self.add_change(change, SetAuditArchiveRequest { archive: Some(wanted) });
             }
         }
@@ -194,27 +196,10 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
         };
         ensure!(wanted.max_age_seconds > 0 || wanted.max_bytes > 0, "it needs max_age or max_size");
         if current.retention != Some(wanted) || current.retention_rests {
-            let text = |it: AuditRetention| {
-                let parts = [
-                    (it.max_age_seconds > 0)
-                        .then(|| span_text(it.max_age_seconds.saturating_mul(1000))),
-                    (it.max_bytes > 0).then(|| format!("{:.2}", ByteSize(it.max_bytes))),
-                    it.discard_unarchived.then(|| "discard if the archive fails".to_owned()),
-                ];
-                parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
-            };
-            let change = format!(
-                "{} → {}",
-                current.retention.map_or_else(
-                    || if current.retention_is_default { "default" } else { "keep all" }.to_owned(),
-                    text
-                ),
-                text(wanted)
-            );
-            self.add_change(
-                change,
-                SetAuditRetentionRequest { retention: Some(wanted), use_default: false },
-            );
+            let unset = if current.retention_is_default { "default" } else { "keep all" };
+            let before = current.retention.map_or(unset.to_owned(), retention_text);
+            let request = SetAuditRetentionRequest { retention: Some(wanted), use_default: false };
+            self.add_change(format!("{before} → {}", retention_text(wanted)), request);
         }
         Ok(())
     }

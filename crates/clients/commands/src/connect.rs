@@ -3,7 +3,7 @@
 use std::{future::Future, path::Path};
 
 use anyhow::{Context as _, bail};
-use futures::future::LocalBoxFuture;
+
 use strongroom_client::{
     Client, ClientIdentity, Config, ConfigError, Error, ErrorKind, Node, reason,
 };
@@ -60,7 +60,10 @@ impl CommandSession {
     }
 
     /// Runs a command with this session, and returns its exit code.
-    pub(crate) async fn run(self, command: BoxedCommand<'_>) -> anyhow::Result<u8> {
+    pub(crate) async fn run<F: Future<Output = anyhow::Result<u8>>>(
+        self,
+        command: impl FnOnce(CommandSession) -> F,
+    ) -> anyhow::Result<u8> {
         let has_token = self.settings.token != TokenSource::None;
         let done = command(self).await;
         if has_token { done } else { done.map_err(failure::note_missing_token) }
@@ -68,27 +71,10 @@ impl CommandSession {
 }
 
 /// Runs a command against the cluster that the settings name, and returns its exit code.
-pub fn with_session<'a, F>(
+pub fn with_session<F: Future<Output = anyhow::Result<u8>>>(
     global: &GlobalArgs,
     environment: &Environment,
-    command: impl FnOnce(CommandSession) -> F + 'a,
-) -> anyhow::Result<u8>
-where
-    F: Future<Output = anyhow::Result<u8>> + 'a,
-{
-    run_boxed_command(global, environment, Box::new(|session| Box::pin(command(session))))
-}
-
-/// A command that needs a session. It is boxed so that the code which runs it is compiled once, and
-/// not for each command.
-pub(crate) type BoxedCommand<'a> =
-    Box<dyn FnOnce(CommandSession) -> LocalBoxFuture<'a, anyhow::Result<u8>> + 'a>;
-
-/// Starts a runtime, creates the client for the configured cluster, and runs a command with it.
-pub(crate) fn run_boxed_command(
-    global: &GlobalArgs,
-    environment: &Environment,
-    command: BoxedCommand<'_>,
+    command: impl FnOnce(CommandSession) -> F,
 ) -> anyhow::Result<u8> {
     without_session(async { CommandSession::open(global, environment)?.run(command).await })
 }

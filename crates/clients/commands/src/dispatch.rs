@@ -17,10 +17,7 @@ use crate::{
         ssh, status, team, tls, token, unseal, unsealer, user,
     },
     completion::print_completion_script,
-    connect::{
-        BoxedCommand, CommandSession, NO_CLUSTER, NO_CLUSTER_FOR_SHARE, run_boxed_command,
-        without_session,
-    },
+    connect::{CommandSession, NO_CLUSTER, NO_CLUSTER_FOR_SHARE, with_session, without_session},
     environment::Environment,
     failure::CommandFailure,
     global_args::GlobalArgs,
@@ -50,10 +47,13 @@ fn shares_for_cluster(command: &Command) -> Option<(&crate::shares::ShareInputAr
     }
 }
 
+/// A command that is running. It is boxed so that the code which drives it is compiled once.
+type CommandFuture<'a> = LocalBoxFuture<'a, anyhow::Result<u8>>;
+
 /// A parsed command that is ready to run, and then returns its exit code.
 enum RunnableCommand<'a> {
     /// The command needs a session with the configured cluster.
-    Connected(BoxedCommand<'a>),
+    Connected(Box<dyn FnOnce(CommandSession) -> CommandFuture<'a> + 'a>),
     /// The command needs no session, or opens one itself.
     Standalone(Box<dyn FnOnce() -> anyhow::Result<u8> + 'a>),
 }
@@ -116,9 +116,7 @@ impl Dispatcher<'_> {
         };
         let global = holder.as_ref().map_or(&cli.global, |(global, _ca_file)| global);
         let result = match self.prepare(cli.command, global) {
-            RunnableCommand::Connected(command) => {
-                run_boxed_command(global, self.environment, command)
-            }
+            RunnableCommand::Connected(command) => with_session(global, self.environment, command),
             RunnableCommand::Standalone(command) => command(),
         };
         let code = result.map_err(|error| {

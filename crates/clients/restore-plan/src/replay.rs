@@ -146,7 +146,7 @@ pub struct BackupFeeder<'a, R> {
     pub observer: &'a dyn ReplayObserver,
 }
 
-impl<R: Replayer> BackupFeeder<'_, R> {
+impl<'f, R: Replayer> BackupFeeder<'f, R> {
     /// Replays the newest backup before `until`, and then the log after it. The resulting preview
     /// reports which of `points` the restored audit log contains.
     pub async fn restore(
@@ -156,14 +156,12 @@ impl<R: Replayer> BackupFeeder<'_, R> {
         points: &[AuditPoint],
     ) -> anyhow::Result<ReplayOutcome> {
         self.replayer.begin().await?;
-        let catalog = self.catalog;
-        self.start_pass(branch, until).restore(catalog, points).await
+        self.start_pass(branch, until).restore(points).await
     }
 
     /// Compares the last replay with the final state of the timeline `other`.
     pub async fn compare(&mut self, other: &BackupTimeline) -> anyhow::Result<TimelineComparison> {
-        let catalog = self.catalog;
-        self.start_pass(other, None).compare(catalog).await
+        self.start_pass(other, None).compare().await
     }
 
     /// Begins one pass over a timeline's files up to `until`, with a progress display.
@@ -171,34 +169,20 @@ impl<R: Replayer> BackupFeeder<'_, R> {
         &'a mut self,
         branch: &'a BackupTimeline,
         until: Option<RestoreLimit>,
-    ) -> ReplayPass<'a, R> {
-        ReplayPass {
-            location: self.location,
-            branch,
-            until,
-            allow_unsigned: self.allow_unsigned,
-            replayer: &mut self.replayer,
-            observer: self.observer,
-            advance: self.observer.begin_pass(),
-            skipped: Vec::new(),
-            warnings: Vec::new(),
-        }
+    ) -> ReplayPass<'a, 'f, R> {
+        let (advance, skipped, warnings) = (self.observer.begin_pass(), Vec::new(), Vec::new());
+        ReplayPass { feeder: self, branch, until, advance, skipped, warnings }
     }
 }
 
 /// One pass over the files of a timeline, for a restore or a comparison.
-struct ReplayPass<'a, R> {
-    /// The directory or object store from which the backups and log segments are read.
-    location: &'a StorageLocation,
+struct ReplayPass<'a, 'f, R> {
+    feeder: &'a mut BackupFeeder<'f, R>,
     /// The timeline whose backups and log segments are replayed.
     branch: &'a BackupTimeline,
     /// The time or audit event at which the restore stops, or `None` for the timeline's end.
     until: Option<RestoreLimit>,
-    /// Whether a backup without a signature may be restored (`--allow-unsigned`).
-    allow_unsigned: bool,
-    /// The node or temporary database that applies the backup and its log.
-    replayer: &'a mut R,
-    observer: &'a dyn ReplayObserver,
+
     /// Reports bytes that were read or replayed.
     advance: Box<dyn Fn(u64)>,
     /// The backups that can't be used: the last log index of each, and the reason.
@@ -207,19 +191,15 @@ struct ReplayPass<'a, R> {
     warnings: Vec<String>,
 }
 
-impl<'a, R: Replayer> ReplayPass<'a, R> {
+impl<'a, R: Replayer> ReplayPass<'a, '_, R> {
     /// Replays the newest usable backup and its log up to the limit, and then sends the later files
     /// to find what a restore would lose.
-    async fn restore(
-        &mut self,
-        catalog: &BackupCatalog,
-        points: &[AuditPoint],
-    ) -> anyhow::Result<ReplayOutcome> {
+    async fn restore(&mut self, points: &[AuditPoint]) -> anyhow::Result<ReplayOutcome> {
         let until = self.until;
         let is_early_enough =
             |backup: &ListedBackup| until.is_none_or(|until| until.includes(backup));
         let Some((backup, opening)) = self.newest_usable_backup(is_early_enough).await? else {
-            bail!("no backup can be restored: {}", self.why_no_backup(catalog));
+            bail!("no backup can be restored: {}", self.why_no_backup());
         };
         self.send_backup(backup, ReplayAction::File).await?;
         let end = self.send_log(&opening, backup.header.index, ReplayAction::File).await?;
@@ -243,7 +223,7 @@ impl<'a, R: Replayer> ReplayPass<'a, R> {
         let preview = self
             .request_preview(ReplayStep { audit_points: points.to_vec(), ..<_>::default() })
             .await?;
-        for (name, problem) in catalog.damaged() {
+        for (name, problem) in self.feeder.catalog.damaged() {
             // File names contain only whole seconds.
             let is_older = name::backup_name_time_ms(name)
                 .is_some_and(|ms| ms + 1000 <= preview.time_ms.max(backup.created_ms()));
@@ -281,9 +261,9 @@ impl<'a, R: Replayer> ReplayPass<'a, R> {
 
     /// Sends this timeline's newest backup and log for comparison, and returns what the last replay
     /// lacks of them.
-    async fn compare(&mut self, catalog: &BackupCatalog) -> anyhow::Result<TimelineComparison> {
+    async fn compare(&mut self) -> anyhow::Result<TimelineComparison> {
         let Some((backup, opening)) = self.newest_usable_backup(|_| true).await? else {
-            return Ok(TimelineComparison::failed(&self.branch.id, self.why_no_backup(catalog)));
+            return Ok(TimelineComparison::failed(&self.branch.id, self.why_no_backup()));
         };
         self.send_backup(backup, ReplayAction::LaterFile).await?;
         let end = self.send_log(&opening, backup.header.index, ReplayAction::LaterFile).await?;
@@ -300,8 +280,9 @@ impl<'a, R: Replayer> ReplayPass<'a, R> {
         problems: Vec<String>,
     ) -> TimelineComparison {
         // A restore does not need the shares of another state, so their absence is only a warning.
-        let journal = self.replayer.later_changes().unwrap_or_else(|error| {
-            self.observer.warn(&format!("the changes after this point can't be shown: {error:#}"));
+        let journal = self.feeder.replayer.later_changes().unwrap_or_else(|error| {
+            let warning = format!("the changes after this point can't be shown: {error:#}");
+            self.feeder.observer.warn(&warning);
             None
         });
         let since_ms =
@@ -313,13 +294,15 @@ impl<'a, R: Replayer> ReplayPass<'a, R> {
     /// Asks the replayer which point it has reached, and what a restore to that point would lose.
     async fn request_preview(&mut self, step: ReplayStep) -> anyhow::Result<RestorePreview> {
         let step = ReplayStep { action: ReplayAction::Preview.into(), ..step };
-        self.replayer.replay_step(step, &[]).await?.preview.context("the node sent no preview")
+        let progress = self.feeder.replayer.replay_step(step, &[]).await?;
+        progress.preview.context("the node sent no preview")
     }
 
     /// Checks that the backup location still responds. Only then does a file count as unreadable;
     /// otherwise an outage would look like a gap.
     async fn require_location_reachable(&self, name: &str) -> anyhow::Result<()> {
-        self.location.entries().await.map(drop).with_context(|| format!("can't read {name}"))
+        let listed = self.feeder.location.entries().await;
+        listed.map(drop).with_context(|| format!("can't read {name}"))
     }
 
     /// Returns the newest backup that `is_wanted` accepts and that passes verification, and records
@@ -330,8 +313,8 @@ impl<'a, R: Replayer> ReplayPass<'a, R> {
     ) -> anyhow::Result<Option<(&'a ListedBackup, Box<BackupPreamble>)>> {
         for backup in self.branch.backups.iter().rev().filter(|backup| is_wanted(backup)) {
             let name = &backup.entry.name;
-            let problem = if backup.is_signed || self.allow_unsigned {
-                match self.location.verify(name, &self.advance).await {
+            let problem = if backup.is_signed || self.feeder.allow_unsigned {
+                match self.feeder.location.verify(name, &self.advance).await {
                     Ok(summary) => return Ok(Some((backup, summary.preamble))),
                     Err(StorageLocationError::Damaged(damage)) => damage.to_string(),
                     Err(error) => {
@@ -349,8 +332,9 @@ impl<'a, R: Replayer> ReplayPass<'a, R> {
 
     /// Explains why no backup of the timeline can be restored: it is damaged, unsigned, too new or
     /// missing.
-    fn why_no_backup(&self, catalog: &BackupCatalog) -> String {
-        match (self.skipped.first(), self.branch.backups.first(), catalog.damaged().next()) {
+    fn why_no_backup(&self) -> String {
+        let damaged = self.feeder.catalog.damaged().next();
+        match (self.skipped.first(), self.branch.backups.first(), damaged) {
             (Some((_, problem)), ..) => problem.clone(),
             (None, Some(oldest), _) => format!(
                 "the oldest one is of {}, and ends with event {}",
@@ -385,7 +369,7 @@ impl<'a, R: Replayer> ReplayPass<'a, R> {
     ) -> anyhow::Result<()> {
         let name = &backup.entry.name;
         let step = self.build_step(action, name);
-        let mut pieces = self.location.read(name, 0, None).await?;
+        let mut pieces = self.feeder.location.read(name, 0, None).await?;
         let mut buffer = Vec::new();
         while let Some(piece) = pieces.try_next().await? {
             if buffer.len() + piece.len() > RESTORE_BYTES_MAX {
@@ -408,7 +392,7 @@ impl<'a, R: Replayer> ReplayPass<'a, R> {
         index: u64,
         action: ReplayAction,
     ) -> anyhow::Result<LogReplayEnd> {
-        let location = self.location;
+        let location = self.feeder.location;
         let branch = self.branch;
         let segments = branch.segment_folder(location);
         let files = self.branch.log_segments.files.iter().copied().filter(|file| file.last > index);
@@ -481,7 +465,7 @@ impl<'a, R: Replayer> ReplayPass<'a, R> {
         while let Some(piece) = pieces.next() {
             let step =
                 ReplayStep { file_ends: file_ends && pieces.peek().is_none(), ..step.clone() };
-            progress = self.replayer.replay_step(step, piece).await?;
+            progress = self.feeder.replayer.replay_step(step, piece).await?;
             (self.advance)(piece.len() as u64);
         }
         Ok(progress)

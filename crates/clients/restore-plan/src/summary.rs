@@ -1,11 +1,11 @@
-//! Describes which point a replay has reached, and what a restore to that point would lose. The texts
-//! quote untrusted files, so the caller escapes them for a terminal.
+//! Describes which point a replay has reached, and what a restore to that point would lose.
 
 use serde_json::{Value, json};
 use strongroom_admin_workflows::{
     units::time_text,
     v1::{LostRevocation, LostVersion},
 };
+use strongroom_base::text::printable;
 
 use crate::replay::{ReplayOutcome, TimelineComparison};
 
@@ -35,7 +35,7 @@ impl ReplayOutcome {
         for other in &self.other_ends {
             lines.extend(other.lines_lacking_in(&format!("Branch {}", self.branch)));
         }
-        lines
+        lines.iter().map(|line| printable(line)).collect()
     }
 
     /// Describes the point that the replay reached: its time, audit event and log index.

@@ -37,19 +37,12 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
         while let Some((name, key, found)) = described.next().await {
             let key_id = found?.unwrap_or_default().key_id;
             if let Some(policy) = &key.policy {
-                references.add_document(
-                    PolicyKind::Key,
-                    &policy.0,
-                    &ReferenceSource::in_file(format!("the policy of the key {name}")),
-                )?;
+                let source = ReferenceSource::in_file(format!("the policy of the key {name}"));
+                references.add_document(PolicyKind::Key, &policy.0, &source)?;
                 with_new_policy.insert(key_id.clone());
             }
-            for grant in key.grants.values() {
-                references.add(
-                    &grant.user,
-                    &ReferenceSource::in_file(format!("a grant on the key {name}")),
-                );
-            }
+            let source = ReferenceSource::in_file(format!("a grant on the key {name}"));
+            key.grants.values().for_each(|grant| references.add(&grant.user, &source));
             wanted_grants.entry(key_id).or_default().extend(key.grants.keys().map(String::as_str));
         }
 
@@ -110,13 +103,9 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
                     RevokeGrantRequest { key_id: key_id.to_owned(), grant_id, dry_run: false };
                 self.add_change(format!("revoke the grant {short_name}"), request);
             } else {
-                references.add(
-                    &grantee_principal,
-                    &ReferenceSource {
-                        description: format!("the grant {name} on the key {key_id}"),
-                        origin: ReferenceOrigin::OtherOwner,
-                    },
-                );
+                let description = format!("the grant {name} on the key {key_id}");
+                let source = ReferenceSource { description, origin: ReferenceOrigin::OtherOwner };
+                references.add(&grantee_principal, &source);
             }
         }
         Ok(())

@@ -8,7 +8,7 @@ use strongroom_admin_workflows::{
 };
 
 use super::{ExistingPrincipal, has_deny, removal};
-use crate::{ApplyHost, ApplyPlan};
+use crate::{ApplyHost, ApplyPlan, access::detach};
 
 impl<H: ApplyHost> ApplyPlan<'_, H> {
     /// Plans revoking a principal's credentials, and then removing its policies and groups that have
@@ -33,7 +33,7 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
                 user.policy_names.push(policy_name);
                 continue;
             }
-            self.add_change(format!("detach {policy_name}"), removal::detach(&id, &policy_name));
+            self.add_change(format!("detach {policy_name}"), detach(&id, &policy_name));
         }
         for policy_name in user.inline_policy_names.clone() {
             if !self.may_deny(&[], &id, std::slice::from_ref(&policy_name)).await? {

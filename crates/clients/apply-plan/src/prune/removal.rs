@@ -1,10 +1,10 @@
 //! Deletion of a user, role, group or policy, in an order that never gives anybody more rights in
 //! between.
 
-use strongroom_admin_workflows::v1::{detach_policy_request::Holder, *};
+use strongroom_admin_workflows::v1::*;
 
 use super::ExistingPrincipal;
-use crate::Action;
+use crate::{Action, access::detach};
 
 /// The trust policy that `apply --prune` gives a role before deleting it, so that nobody can begin
 /// a new session.
@@ -75,13 +75,4 @@ fn remove_policies(holder: &str, attached: &[String], inline: &[String]) -> Vec<
         actions.push(DeleteInlinePolicyRequest { holder: holder.to_owned(), policy_name }.into());
     }
     actions
-}
-
-/// Detaches a policy from a user, a role or `group/NAME`.
-pub(super) fn detach(holder: &str, policy_name: &str) -> Action {
-    let holder = match holder.strip_prefix("group/") {
-        Some(group) => Holder::GroupName(group.to_owned()),
-        None => Holder::Principal(holder.to_owned()),
-    };
-    DetachPolicyRequest { policy_name: policy_name.to_owned(), holder: Some(holder) }.into()
 }

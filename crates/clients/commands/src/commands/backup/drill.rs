@@ -16,7 +16,7 @@ use super::{
     local::{DecryptedCounts, LocalReplayer, LocalRestore},
     location::{BackupLocationArg, StoreArgs},
     point_args::RestorePointArgs,
-    preview::{TRUNCATION_WARNING, print_warning, summary_text},
+    preview::{TRUNCATION_WARNING, print_warning},
     schedule,
 };
 use crate::{
@@ -128,7 +128,7 @@ async fn run_restore_drill(
         return output.json(&shown).map(|()| code);
     }
     let DecryptedCounts { keys, key_versions, kmip_objects } = decrypted;
-    output.print_text(summary_text(&replayed))?;
+    output.print_text(replayed.summary_lines().join("\n"))?;
     let verdict = if is_complete {
         "Everything opens"
     } else {

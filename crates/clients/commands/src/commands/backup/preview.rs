@@ -56,7 +56,7 @@ pub(super) fn confirm_restore_point(
     accepted: AcceptedLosses,
     question: &str,
 ) -> anyhow::Result<()> {
-    eprintln!("{}\n\n{TRUNCATION_WARNING}\n", summary_text(replayed));
+    eprintln!("{}\n\n{TRUNCATION_WARNING}\n", replayed.summary_lines().join("\n"));
     let shortfall =
         replayed.shortfall().map(|it| format!("{it}. Later keys and revocations are lost"));
     for problem in catalog.failed_listing.iter().chain(&shortfall) {
@@ -67,11 +67,6 @@ pub(super) fn confirm_restore_point(
         confirm_loss(&warning, question, accepted.until, "--yes")?;
     }
     Ok(())
-}
-
-/// Returns the summary of a replay, escaped for the terminal.
-pub(super) fn summary_text(replayed: &ReplayOutcome) -> String {
-    Vec::from_iter(replayed.summary_lines().iter().map(|line| printable(line))).join("\n")
 }
 
 impl ReplayObserver for Output {

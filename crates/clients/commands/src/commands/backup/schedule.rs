@@ -125,19 +125,6 @@ impl ScheduleSettings {
     }
 }
 
-/// Sets or updates the backup schedule, and warns if its location does not work.
-async fn set_backup_schedule(
-    client: &Client,
-    request: SetBackupScheduleRequest,
-) -> anyhow::Result<SetBackupScheduleResponse> {
-    let set = on_first_available_node(client, async |node| {
-        node.set_backup_schedule(request.clone()).await
-    })
-    .await?;
-    warn_of_unusable_location(&set.problem);
-    Ok(set)
-}
-
 /// Warns that the leader can't use the backup or archive location that was just set. Does nothing
 /// if `problem` is empty.
 pub(crate) fn warn_of_unusable_location(problem: &str) {
@@ -215,9 +202,7 @@ pub(super) async fn run(
             )
         }
         ScheduleCommand::Remove => {
-            let removed = on_first_available_node(&session.client, |node| async move {
-                node.remove_backup_schedule(RemoveBackupScheduleRequest {}).await
-            });
+            let removed = session.call(RemoveBackupScheduleRequest {});
             await_change(output, "removing the schedule", removed).await?;
             output.print_text("The cluster creates no more backups automatically.")
         }
@@ -254,8 +239,9 @@ async fn change_schedule(
         "give a setting to change: see `strongroom backup schedule update --help`"
     );
     let request = SetBackupScheduleRequest { update: Some(update), ..<_>::default() };
-    let set = set_backup_schedule(&session.client, request);
+    let set = session.call(request);
     let response = with_spinner(session.output, "setting the schedule", set).await?;
+    warn_of_unusable_location(&response.problem);
     for ChangedSetting { name, before, after } in &response.changed {
         session.output.print_text(printable(&format!("{name}: {before} → {after}")))?;
     }
@@ -267,11 +253,8 @@ async fn change_schedule(
 /// Runs `backup acknowledge-fork`, which clears the alert about a fork of the backups. The other
 /// timeline is not deleted.
 pub(super) async fn acknowledge_fork(session: &CommandSession) -> anyhow::Result<()> {
-    send_schedule_request(
-        session,
-        SetBackupScheduleRequest { acknowledge_fork: true, ..<_>::default() },
-    )
-    .await?;
+    let request = SetBackupScheduleRequest { acknowledge_fork: true, ..<_>::default() };
+    with_spinner(session.output, "asking the cluster", session.call(request)).await?;
     session.output.print_text(
         "The alert has ended. The other branch stays until `strongroom backup remove-branch`.",
     )
@@ -279,23 +262,9 @@ pub(super) async fn acknowledge_fork(session: &CommandSession) -> anyhow::Result
 
 /// Runs `backup acknowledge-loss`, which clears the warning that restore points have disappeared.
 pub(super) async fn acknowledge_loss(session: &CommandSession) -> anyhow::Result<()> {
-    send_schedule_request(
-        session,
-        SetBackupScheduleRequest { acknowledge_loss: true, ..<_>::default() },
-    )
-    .await?;
+    let request = SetBackupScheduleRequest { acknowledge_loss: true, ..<_>::default() };
+    with_spinner(session.output, "asking the cluster", session.call(request)).await?;
     session.output.print_text("The warning has ended.")
-}
-
-/// Sends a request about the schedule to the first node that is available.
-async fn send_schedule_request(
-    session: &CommandSession,
-    request: SetBackupScheduleRequest,
-) -> anyhow::Result<SetBackupScheduleResponse> {
-    let sent = on_first_available_node(&session.client, async |node| {
-        node.set_backup_schedule(request.clone()).await
-    });
-    Ok(with_spinner(session.output, "asking the cluster", sent).await?)
 }
 
 /// Prints the state of a schedule that was just set. If `waits_for_backup` is set, first waits for

@@ -12,14 +12,13 @@ use strongroom_policy::{Action, PolicyCaller, PolicyDocument, PolicyKind, Team, 
 use crate::{
     connect::CommandSession, progress::with_spinner, removal::report_removal_with, workflows,
 };
-use strongroom_admin_workflows::teams::{fetch_team_policy, parse_team_name};
 
 #[derive(Args)]
 pub(crate) struct SharedKeyArgs {
     /// Key id, alias, or ARN
     key_id: String,
     /// Team that the key is shared with
-    #[arg(long, value_name = "NAME", value_parser = parse_team_name)]
+    #[arg(long, value_name = "NAME", value_parser = teams::parse_team_name)]
     team: Team,
 }
 
@@ -116,7 +115,7 @@ async fn describe_other_shares(
     was_shared: bool,
     session: &CommandSession,
 ) -> anyhow::Result<Vec<String>> {
-    let (team, policy) = (args.team.name(), fetch_team_policy(session, &args.team).await?);
+    let (team, policy) = (args.team.name(), teams::fetch_team_policy(session, &args.team).await?);
     let mut shares = TeamBoundary::new(&args.team, &policy.arn, &policy.document).shares()?;
     let mut earlier = BTreeSet::new();
     if let Some(start) = args.key_id.find("alias/").filter(|_| !shares.is_empty()) {
@@ -144,7 +143,7 @@ async fn describe_other_shares(
 
 /// Adds the actions that new teams get to an existing team's policy.
 pub(super) async fn update_team(team: &Team, session: &CommandSession) -> anyhow::Result<String> {
-    let policy = fetch_team_policy(session, team).await?;
+    let policy = teams::fetch_team_policy(session, team).await?;
     let updated = TeamBoundary::new(team, &policy.arn, &policy.document).with_latest_actions();
     if let Some(document) =
         updated.with_context(|| format!("can't add actions to {}", policy.policy_name))?
@@ -179,7 +178,7 @@ async fn change_shared_actions(
     change: impl FnOnce(&mut BTreeSet<String>),
     session: &CommandSession,
 ) -> anyhow::Result<bool> {
-    let policy = fetch_team_policy(session, team).await?;
+    let policy = teams::fetch_team_policy(session, team).await?;
     let failure = || format!("can't change {}", policy.policy_name);
     let boundary = TeamBoundary::new(team, &policy.arn, &policy.document);
     let mut shares = boundary.shares().with_context(failure)?;
