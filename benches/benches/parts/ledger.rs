@@ -11,6 +11,7 @@ mod node {
 }
 
 use std::{
+    assert_matches,
     future::Future,
     sync::Arc,
     time::{Duration, Instant},
@@ -96,7 +97,7 @@ fn commit(runtime: &Runtime, ledger: &Ledger, attempts: Vec<CommitAttempt>) {
         }
         while let Some(settled) = waiting.join_next().await {
             let settled = settled.expect("an attempt does not panic");
-            assert!(matches!(settled, CommitOutcome::Verdict { .. }), "{settled:?}");
+            assert_matches!(settled, CommitOutcome::Verdict { .. });
         }
     });
 }
@@ -120,7 +121,7 @@ fn attempt(number: u64) -> CommitAttempt {
             ..build::transaction(9, 6, Vec::new())
         },
         guards: rows.chain([keyring]).collect(),
-        deadline: Instant::now() + Duration::from_secs(60),
+        deadline: Instant::now() + Duration::from_mins(1),
     }
 }
 

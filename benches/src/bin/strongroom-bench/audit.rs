@@ -27,7 +27,7 @@ const IN_FLIGHT: usize = 512;
 const RARE: usize = 10;
 /// Feed and archive are measured over at most so many events: the store keeps them in memory.
 const SENT_MAX: u64 = 8 * 65_536;
-const PATIENCE: Duration = Duration::from_secs(900);
+const PATIENCE: Duration = Duration::from_mins(15);
 
 #[derive(Args)]
 pub(crate) struct Audit {

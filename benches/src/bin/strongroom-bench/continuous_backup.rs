@@ -22,7 +22,7 @@ const IN_FLIGHT: usize = 256;
 const ROUNDS: [bool; 8] = [false, true, true, false, true, false, false, true];
 /// Scheduled backups of the soak, with a round before each.
 const BACKUPS: u32 = 8;
-const PATIENCE: Duration = Duration::from_secs(600);
+const PATIENCE: Duration = Duration::from_mins(10);
 
 #[derive(Args)]
 pub(crate) struct ContinuousBackup {

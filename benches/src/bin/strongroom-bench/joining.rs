@@ -11,7 +11,7 @@ use strongroom_testkit::{Cluster, Node};
 use crate::{progress, report::Figures, serving::last_share_to_serving};
 
 /// Catching up takes this long at most.
-const CATCH_UP: Duration = Duration::from_secs(1800);
+const CATCH_UP: Duration = Duration::from_mins(30);
 /// Between two looks at how far it is.
 const LOOK: Duration = Duration::from_millis(10);
 

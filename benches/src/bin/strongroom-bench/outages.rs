@@ -15,7 +15,7 @@ use crate::{
 /// Results between two events: everything flows again.
 const CALM: u64 = 500;
 /// Everything flows again within this, or the run fails.
-const RECOVERY: Duration = Duration::from_secs(60);
+const RECOVERY: Duration = Duration::from_mins(1);
 /// A clean end takes this long at most.
 const SHUTDOWN: Duration = Duration::from_secs(20);
 

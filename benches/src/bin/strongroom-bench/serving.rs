@@ -16,9 +16,9 @@ use tonic::Code;
 use crate::report::Figures;
 
 /// Serving again takes this long at most.
-const SERVING: Duration = Duration::from_secs(300);
+const SERVING: Duration = Duration::from_mins(5);
 /// The longest that a node waits for one call.
-const CALL: Duration = Duration::from_secs(60);
+const CALL: Duration = Duration::from_mins(1);
 /// Between two looks at whether a node serves.
 const LOOK: Duration = Duration::from_millis(2);
 

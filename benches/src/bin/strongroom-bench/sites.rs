@@ -22,7 +22,7 @@ use crate::{report::Figures, stand::servers};
 const LONE_CALLS: usize = 15;
 /// Calls a second that arrive regardless of answers, and for how long.
 const OPEN_LOAD: (f64, Duration) = (300.0, Duration::from_secs(5));
-const RECOVERY: Duration = Duration::from_secs(60);
+const RECOVERY: Duration = Duration::from_mins(1);
 
 #[derive(Args)]
 pub(crate) struct Sites {

@@ -19,7 +19,7 @@ use crate::{
 const IN_FLIGHT: usize = 256;
 /// Disk and memory are looked at this often in a tenth of the events.
 const LOOKS: u64 = 20;
-const PATIENCE: Duration = Duration::from_secs(600);
+const PATIENCE: Duration = Duration::from_mins(10);
 
 #[derive(Args)]
 pub(crate) struct Soak {

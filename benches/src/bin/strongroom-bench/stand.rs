@@ -101,7 +101,7 @@ pub(crate) async fn restart_with(
     for auditor in cluster.callers(&cluster.tenant().await?.auditor) {
         let events =
             || async { Ok(auditor.audit().list_events(ListEventsRequest::default()).await?) };
-        wait::until("the node returns events", Duration::from_secs(900), events).await?;
+        wait::until("the node returns events", Duration::from_mins(15), events).await?;
     }
     Ok(())
 }

@@ -18,7 +18,7 @@ pub(crate) const ANSWER_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// Upper limit for a call's timeout, even if the caller allows more, because neither the clock nor
 /// the header can represent every duration.
-pub(crate) const CALL_TIMEOUT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+pub(crate) const CALL_TIMEOUT_MAX: Duration = Duration::from_hours(24);
 
 /// The `authorization` header with the caller's bearer token, if it has one. Clones share it.
 #[derive(Clone)]

@@ -44,7 +44,7 @@ const ENTRIES_DEFAULT: usize = 1000;
 /// The shortest time between two sweeps for expired keys.
 const SWEEP_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// The longest time between two sweeps for expired keys in the data key cache.
-const SWEEP_INTERVAL_MAX: Duration = Duration::from_secs(60);
+const SWEEP_INTERVAL_MAX: Duration = Duration::from_mins(1);
 
 /// Limits on the number, age and usage of the data keys in a [`DataKeyCache`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -432,7 +432,7 @@ mod tests {
 
     #[test]
     fn limits_that_bound_nothing_are_refused() {
-        let good = CacheLimits::new(Duration::from_secs(60));
+        let good = CacheLimits::new(Duration::from_mins(1));
         assert_eq!(good.check(), Ok(good));
         assert_eq!(CacheLimits::new(Duration::ZERO).check(), Err(CacheLimitError::Age));
         assert_eq!(good.with_uses(USES_MAX + 1).check(), Err(CacheLimitError::Uses));

@@ -212,6 +212,8 @@ impl fmt::Debug for Config {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -219,7 +221,7 @@ mod tests {
         let none: [&str; 0] = [];
         assert!(matches!(Config::new(none, ""), Err(ConfigError::NoAddress)));
         let error = Config::new(["a:1", "b:x"], "").unwrap_err();
-        assert!(matches!(error, ConfigError::Address { ref text, .. } if text == "b:x"), "{error}");
+        assert_matches!(error, ConfigError::Address { ref text, .. } if text == "b:x");
     }
 
     #[test]

@@ -19,7 +19,7 @@ use crate::{
 const ERROR_INFO_DOMAIN: &str = "strongroom";
 /// Upper limit on the retry delay that a server can advise. It keeps sums of such delays from
 /// overflowing.
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
+const RETRY_AFTER_MAX: Duration = Duration::from_hours(1);
 
 /// The values of [`Error::reason`] that this crate checks for or creates itself. The service
 /// returns others too: `docs/errors.md` lists them all.

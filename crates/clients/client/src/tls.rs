@@ -349,6 +349,8 @@ fn server_name(uri: &Uri) -> ServerName<'static> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use rcgen::{CertificateParams, KeyPair};
     use zeroize::Zeroizing;
 
@@ -372,11 +374,11 @@ mod tests {
             let config = Config::new(["a:1"], ca.as_str()).unwrap().with_identity(identity);
             client_configs(&config).err()
         };
-        assert!(matches!(refusal(&key, &key), Some(ConfigError::Certificate(_))));
-        assert!(matches!(
+        assert_matches!(refusal(&key, &key), Some(ConfigError::Certificate(_)));
+        assert_matches!(
             refusal(&client_identity, &client_identity),
             Some(ConfigError::PrivateKey(_))
-        ));
+        );
         let Some(ConfigError::Identity(source)) = refusal(&format!("{ca}{client_identity}"), &key)
         else {
             panic!("the CA's certificate has another key");

@@ -18,7 +18,7 @@ use crate::{connect::CommandSession, output::Output};
 /// The interval between two progress reports.
 const REPORT_EVERY: Duration = Duration::from_secs(5);
 /// How long a failing page is retried. This covers an election or a restart.
-const RETRY_PERIOD: Duration = Duration::from_secs(60);
+const RETRY_PERIOD: Duration = Duration::from_mins(1);
 /// The pause before a retry, so that a node which refuses immediately is not flooded.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 

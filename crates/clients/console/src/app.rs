@@ -142,9 +142,9 @@ impl Console {
             secret_pages: TransientStore::new(TRANSIENT_STORE_BYTES_MAX, Duration::from_secs(30)),
             role_choice_tokens: TransientStore::new(
                 TRANSIENT_STORE_BYTES_MAX,
-                Duration::from_secs(300),
+                Duration::from_mins(5),
             ),
-            parked_forms: TransientStore::new(TRANSIENT_STORE_BYTES_MAX, Duration::from_secs(1800)),
+            parked_forms: TransientStore::new(TRANSIENT_STORE_BYTES_MAX, Duration::from_mins(30)),
         }));
         Self { router: build_router(app.clone()), app }
     }

@@ -19,12 +19,12 @@ use subtle::ConstantTimeEq as _;
 use crate::{form::Form, transient_store::TransientStore};
 
 /// A session expires after this long without a request.
-const SESSION_IDLE_MAX: Duration = Duration::from_secs(15 * 60);
+const SESSION_IDLE_MAX: Duration = Duration::from_mins(15);
 /// Every session expires this long after it began.
-const SESSION_LENGTH_MAX: Duration = Duration::from_secs(8 * 3600);
+const SESSION_LENGTH_MAX: Duration = Duration::from_hours(8);
 /// How long after entering credentials a visitor may do something dangerous without entering them
 /// again.
-const RECENT_SIGN_IN_MAX: Duration = Duration::from_secs(5 * 60);
+const RECENT_SIGN_IN_MAX: Duration = Duration::from_mins(5);
 /// The maximum number of sessions on a node, each of which holds credentials in locked memory. At
 /// the limit, the one that was idle for longest ends.
 const SESSIONS_MAX: usize = 200;

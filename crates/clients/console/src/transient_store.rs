@@ -95,7 +95,7 @@ mod tests {
 
     #[test]
     fn the_oldest_give_way_and_what_is_taken_is_gone() {
-        let store = TransientStore::new(10, Duration::from_secs(60));
+        let store = TransientStore::new(10, Duration::from_mins(1));
         let ids = [6, 4, 3].map(|length| store.put(vec![0; length]));
         assert_eq!(ids.each_ref().map(|id| store.get(id).is_some()), [false, true, true]);
         assert!(store.take(&ids[1]).is_some() && store.take(&ids[1]).is_none());

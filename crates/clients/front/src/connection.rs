@@ -106,8 +106,8 @@ mod tests {
     fn a_connection_is_idle_while_no_request_is_under_way() {
         let now = Instant::now();
         let connection = connection(now);
-        let later = now + Duration::from_secs(60);
-        assert_eq!(connection.idle_for(later), Duration::from_secs(60));
+        let later = now + Duration::from_mins(1);
+        assert_eq!(connection.idle_for(later), Duration::from_mins(1));
         let requests = [connection.begin_request(), connection.begin_request()];
         assert_eq!(connection.idle_for(later), Duration::ZERO);
         drop(requests);

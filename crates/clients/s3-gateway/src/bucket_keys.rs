@@ -16,7 +16,7 @@ use strongroom_client::{envelope::EnvelopeDataKey, proto::ObjectKeyUse};
 use crate::records::{StringPairs, Wrapped};
 
 /// How long the S3 gateway reuses a cached bucket key, the data key that a bucket's objects share.
-const BUCKET_KEY_LIFETIME: Duration = Duration::from_secs(5 * 60);
+const BUCKET_KEY_LIFETIME: Duration = Duration::from_mins(5);
 
 /// A plaintext data key that the cluster has released, with its wrapped form.
 #[derive(Clone)]

@@ -25,7 +25,7 @@ use crate::{
 /// How often the gateway reloads its certificate, checks the disk and expires bucket keys.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// How often the gateway deletes replaced bodies whose retention time has passed.
-const DELETION_INTERVAL: Duration = Duration::from_secs(300);
+const DELETION_INTERVAL: Duration = Duration::from_mins(5);
 
 /// Runs the S3 gateway's periodic checks and the deletion of replaced content.
 pub(crate) async fn run_background_tasks(gateway: Arc<S3Gateway>, listener: Arc<S3Listener>) {

@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// Time limit for one delivery.
-const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
+const DELIVERY_TIMEOUT: Duration = Duration::from_mins(1);
 /// The URL scheme of an audit export destination that receives syslog over TLS.
 const SYSLOG_SCHEME: &str = "syslog+tls";
 const DEFAULT_SYSLOG_TLS_PORT: u16 = 6514;

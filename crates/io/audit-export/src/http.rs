@@ -14,7 +14,7 @@ use reqwest::{
 use strongroom_base::text::is_unsafe_to_show;
 
 /// The longest `Retry-After` delay that is honoured.
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
+const RETRY_AFTER_MAX: Duration = Duration::from_hours(1);
 /// Maximum number of characters kept from the error response of an HTTP server that receives audit
 /// events.
 const RECEIVER_MESSAGE_CHARS_MAX: usize = 200;

@@ -39,7 +39,7 @@ use crate::{
 };
 
 /// Idle time after which the kernel probes whether the other end is still there.
-const TCP_KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
+const TCP_KEEPALIVE_IDLE: Duration = Duration::from_mins(1);
 /// How long to pause after `accept` fails, so that file descriptors can be freed.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Connections allowed for each peer: its channels, old ones that time out after a restart, and a

@@ -6,7 +6,7 @@ use strongroom_base::UnixMillis;
 use x509_parser::time::ASN1Time;
 
 /// Longest sleep between two checks of the wall clock, while waiting for a certificate to expire.
-const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(3600);
+const CLOCK_CHECK_INTERVAL: Duration = Duration::from_hours(1);
 
 /// Returns the time by this machine's wall clock, against which certificates' validity is checked.
 pub(crate) fn now() -> UnixMillis {

@@ -39,7 +39,7 @@ use crate::{
 const CA_CERTIFICATE_FILE: &str = "ca.pem";
 /// The name of the CA's private key file in the directory of a cluster's CA.
 const CA_KEY_FILE: &str = "ca-key.pem";
-const DAY: Duration = Duration::from_secs(86_400);
+const DAY: Duration = Duration::from_hours(24);
 
 /// The reason why a CA or a certificate could not be created, loaded or renewed.
 #[derive(Debug, thiserror::Error)]

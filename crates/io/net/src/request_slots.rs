@@ -16,7 +16,7 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use crate::connection::ConnectInfo;
 
 /// The default minimum time for which a stream keeps its slot.
-const DEFAULT_HOLD_TIME_MIN: Duration = Duration::from_secs(60);
+const DEFAULT_HOLD_TIME_MIN: Duration = Duration::from_mins(1);
 /// If an evicted stream has not ended after this long, its connection is closed.
 const EVICTION_GRACE_PERIOD: Duration = Duration::from_secs(2);
 

@@ -30,7 +30,7 @@ use crate::{
     verify::NodeTrustPolicy,
 };
 
-pub(crate) const DAY: Duration = Duration::from_secs(86_400);
+pub(crate) const DAY: Duration = Duration::from_hours(24);
 /// Longer than anything here takes; a test that waits this long has failed.
 pub(crate) const LONG: Duration = Duration::from_secs(30);
 

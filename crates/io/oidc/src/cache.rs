@@ -12,10 +12,10 @@ use crate::{
 };
 
 /// Keys that are older than this are fetched again.
-const REFRESH_AFTER: Duration = Duration::from_secs(3600);
+const REFRESH_AFTER: Duration = Duration::from_hours(1);
 /// Keys are used up to this age if fetching fails, so that a provider's outage does not stop
 /// everything.
-const STALE_KEYS_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
+const STALE_KEYS_AGE_MAX: Duration = Duration::from_hours(24);
 /// A provider's keys are fetched at most once in this time, whichever keys the tokens name.
 const FETCH_INTERVAL_MIN: Duration = Duration::from_secs(10);
 /// Maximum number of providers whose keys are cached.

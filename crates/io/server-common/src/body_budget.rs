@@ -198,7 +198,7 @@ mod tests {
         let (budget, start) = (BodyBudget::new(100), Instant::now());
         let mut whole = stalled(&budget, 100, start);
         assert!(whole.resume());
-        assert!(!budget.empty_permit().grow(1, start + Duration::from_secs(60)));
+        assert!(!budget.empty_permit().grow(1, start + Duration::from_mins(1)));
         drop(whole);
         drop(stalled(&budget, 100, start));
         assert_eq!((budget.held(), budget.waiting.lock().len()), (0, 0));

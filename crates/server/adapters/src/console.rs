@@ -40,7 +40,7 @@ const ARRIVING_REQUESTS_MAX: usize = 256;
 /// Maximum size of a submitted form.
 const FORM_BYTES_MAX: usize = 256 * 1024;
 /// Time limit for receiving a browser's request, and again for handling it.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Maximum size of a file that contains the identity provider's client secret or CA.
 const FILE_BYTES_MAX: usize = 64 * 1024;

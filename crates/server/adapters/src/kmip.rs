@@ -22,7 +22,7 @@ use zeroize::Zeroizing;
 
 /// Maximum idle time between two requests. Some clients keep a connection open, and don't expect it
 /// to close.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+const IDLE_TIMEOUT: Duration = Duration::from_hours(24);
 /// Time limit for receiving the rest of a request and for sending a response. Also the idle timeout
 /// for a caller without a client certificate.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);

@@ -19,7 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long to wait before reporting a change of leader, because its reason can arrive after the
 /// change.
 const HANDOVER_REASON_WAIT: Duration = Duration::from_millis(700);
-const MINUTE: Duration = Duration::from_secs(60);
+const MINUTE: Duration = Duration::from_mins(1);
 /// Maximum number of events reported per minute about one subject, such as the quorum or one
 /// member.
 const EVENTS_PER_MINUTE_MAX: usize = 6;

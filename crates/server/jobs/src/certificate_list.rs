@@ -16,7 +16,7 @@ use strongroom_state::{TablesError, TransactionVerdict};
 /// Interval between checks for client certificates that are not in the cluster's list yet.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval at which the leader removes long-expired client certificates from the cluster's list.
-const PRUNE_INTERVAL: Duration = Duration::from_secs(3600);
+const PRUNE_INTERVAL: Duration = Duration::from_hours(1);
 /// Maximum number of certificates in one transaction.
 const CERTIFICATES_PER_TRANSACTION: usize = 100;
 

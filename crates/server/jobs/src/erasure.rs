@@ -39,17 +39,17 @@ use tokio::{sync::watch, task::JoinError};
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Minimum interval between automatic erasures of deleted keys. Each one rewrites all key material,
 /// however little was deleted.
-const ERASURE_INTERVAL_MIN: Duration = Duration::from_secs(600);
+const ERASURE_INTERVAL_MIN: Duration = Duration::from_mins(10);
 /// Delay before a failed erasure is retried.
-const RETRY_DELAY: Duration = Duration::from_secs(60);
+const RETRY_DELAY: Duration = Duration::from_mins(1);
 /// How long to delay purging the Raft log for members that still need it to catch up.
 const MEMBER_CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to delay purging the Raft log until continuous backup has copied the entries. After
 /// that, the copied log gets a gap.
-const LOG_COPY_TIMEOUT: Duration = Duration::from_secs(60);
+const LOG_COPY_TIMEOUT: Duration = Duration::from_mins(1);
 /// Time limit for one erasure. Sending an old snapshot to another member, or any other use of the
 /// old log, should not take longer.
-const ERASURE_TIMEOUT: Duration = Duration::from_secs(900);
+const ERASURE_TIMEOUT: Duration = Duration::from_mins(15);
 /// Interval between checks of a condition that an erasure is waiting for.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 

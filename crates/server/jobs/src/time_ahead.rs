@@ -30,7 +30,7 @@ const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 const TIME_ENTRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Interval between repeated warnings while cluster time stays ahead.
-const WARNING_INTERVAL: Duration = Duration::from_secs(24 * 3600);
+const WARNING_INTERVAL: Duration = Duration::from_hours(24);
 
 /// What to log about cluster time being ahead of the clocks.
 #[derive(Debug, PartialEq, Eq)]

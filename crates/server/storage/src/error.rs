@@ -301,7 +301,10 @@ impl FatalErrorLatch {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::{
+        assert_matches,
+        sync::atomic::{AtomicUsize, Ordering},
+    };
 
     use super::*;
 
@@ -323,7 +326,7 @@ mod tests {
     fn a_full_disk_is_told_by_name() {
         let full = io::Error::from(io::ErrorKind::StorageFull);
         let error = StorageError::io(Path::new("/d"), "writing", full);
-        assert!(matches!(error, StorageError::Full { .. }), "{error}");
+        assert_matches!(error, StorageError::Full { .. });
     }
 
     #[test]

@@ -188,6 +188,8 @@ pub(crate) fn list_names(path: &Path) -> Result<Vec<String>, StorageError> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -220,7 +222,7 @@ mod tests {
             &frame_checked_file(CheckedFileKind::Boot, 2, b""),
         )
         .unwrap_err();
-        assert!(matches!(newer, StorageError::NewerFormat { found: 2, known: 1, .. }), "{newer}");
+        assert_matches!(newer, StorageError::NewerFormat { found: 2, known: 1, .. });
         let other = unframe_checked_file(
             path,
             CheckedFileKind::Boot,
@@ -228,10 +230,7 @@ mod tests {
             &frame_checked_file(CheckedFileKind::Current, 1, b""),
         )
         .unwrap_err();
-        assert!(
-            matches!(other, StorageError::Corrupt { damage: FileDamage::Shape, .. }),
-            "{other}"
-        );
+        assert_matches!(other, StorageError::Corrupt { damage: FileDamage::Shape, .. });
     }
 
     #[test]

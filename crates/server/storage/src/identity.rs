@@ -111,6 +111,8 @@ fn with_checksum(head: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn identity() -> DirectoryIdentity {
@@ -141,7 +143,7 @@ mod tests {
     fn a_newer_format_is_told_by_its_number() {
         let newer = with_checksum("{\n  \"format\": 9,\n  \"colour\": \"blue\",\n");
         let error = DirectoryIdentity::parse(Path::new("/x"), newer.as_bytes()).unwrap_err();
-        assert!(matches!(error, StorageError::NewerFormat { found: 9, .. }), "{error}");
+        assert_matches!(error, StorageError::NewerFormat { found: 9, .. });
     }
 
     #[test]

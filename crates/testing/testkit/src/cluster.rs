@@ -41,7 +41,7 @@ use crate::{
 /// The time limit for an election among running nodes, on a machine that is busy with tests.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time limit for a running follower to catch up.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_mins(1);
 /// The time limit for a clean shutdown: the configured `limits.shutdown_ms`, plus a margin.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(20);
 

@@ -16,7 +16,7 @@ use crate::{
     process::ServerProcess, wait,
 };
 
-const START_TIMEOUT: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// An S3 gateway process for a test cluster. Dropping this value kills the process.
 pub struct GatewayProcess {

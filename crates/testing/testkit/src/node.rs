@@ -33,7 +33,7 @@ use crate::{
 /// The time limit for starting a node. After a kill, a node first reapplies the entries since its
 /// last snapshot. In the profile `dev`, 10,000 of them take 6 s of CPU time, and beside other tests
 /// a node may get a tenth of a core.
-const START_TIMEOUT: Duration = Duration::from_secs(120);
+const START_TIMEOUT: Duration = Duration::from_mins(2);
 /// The time limit for reaching a seal state, which includes verifying the state against a quorum.
 const SEAL_STATE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time limit for connecting, including the TLS handshake.
@@ -541,7 +541,7 @@ impl Node {
     /// Times out after two minutes, because nodes check for some warnings only once a minute.
     pub async fn wait_warning(&self, kind: &str, wanted: bool) -> anyhow::Result<()> {
         let what = format!("node {} warns of {kind}: {wanted}", self.id);
-        wait::until(&what, Duration::from_secs(120), || async {
+        wait::until(&what, Duration::from_mins(2), || async {
             let (status, metrics) =
                 (self.fetch("/status").await?.1, self.fetch("/metrics").await?.1);
             let metric = format!("strongroom_warning{{kind=\"{kind}\"}} {}", u8::from(wanted));

@@ -14,7 +14,7 @@ use strongroom_wire::v1::{
 use crate::scribe::{CallInvocation, RecordedCallError, RecordingClient, RefusedCall};
 
 /// A node that has its shares serves within this time, even on a busy machine.
-const UNSEAL_TIMEOUT: Duration = Duration::from_secs(120);
+const UNSEAL_TIMEOUT: Duration = Duration::from_mins(2);
 /// A node with an unsealer gets shares only after this time, unless it needs them.
 const AUTO_UNSEAL_WAIT: Duration = Duration::from_secs(8);
 /// Interval between two checks of a node that is being unsealed. It is long enough to stay below

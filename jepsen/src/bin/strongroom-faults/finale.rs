@@ -32,7 +32,7 @@ pub(crate) const SWEEPS: [&str; 2] = ["end", "restart"];
 /// Simultaneous calls of a sweep on one node.
 const TOGETHER: usize = 8;
 /// How long a call is retried while a node cannot serve it yet.
-pub(crate) const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const RETRY_TIMEOUT: Duration = Duration::from_mins(1);
 /// How many days all clocks are set forward, which is beyond every scheduled date.
 pub(crate) const PASSED_DAYS: u32 = 100;
 /// Pause between two attempts.

@@ -315,7 +315,7 @@ mod tests {
     }
 
     fn row(outcome: Outcome) -> Row {
-        let (name, time) = ("kill".to_owned(), Duration::from_secs(60));
+        let (name, time) = ("kill".to_owned(), Duration::from_mins(1));
         Row { name, nodes: 3, time, seed: 7, lasted: time * 2, outcome }
     }
 

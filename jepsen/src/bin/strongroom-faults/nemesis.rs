@@ -23,7 +23,7 @@ use crate::stand::{STOP, TestBench};
 /// If there is no leader within this time, a fault that affects the leader is skipped.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(15);
 /// Within this time, the other nodes purge the log that a stopped node needs.
-const PURGE: Duration = Duration::from_secs(60);
+const PURGE: Duration = Duration::from_mins(1);
 /// How far wall clocks jump, one value after the other. The cluster's certificates are valid
 /// from one day before they were created.
 const JUMPS_SECONDS: [i64; 4] = [3_600, -3_600, 30 * 86_400, -12 * 3_600];

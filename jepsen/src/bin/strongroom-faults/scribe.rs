@@ -26,7 +26,7 @@ use tonic::Status;
 use uuid::Uuid;
 
 /// The time limit for a call, which is longer than any deadline, even for all pages of a long list.
-const CALL_TIMEOUT: Duration = Duration::from_secs(60);
+const CALL_TIMEOUT: Duration = Duration::from_mins(1);
 /// Pause before a node that does not serve is called again.
 const TROUBLE_MS: RangeInclusive<u64> = 400..=1000;
 /// The reason that is recorded for a refusal without one. No node should return such a refusal.

@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     fn a_node_that_cannot_serve_is_left_alone_and_for_no_longer_than_a_second() {
-        let minute = Some(Duration::from_secs(60));
+        let minute = Some(Duration::from_mins(1));
         for (code, reason) in [
             (Code::FailedPrecondition, reason::SEALED),
             (Code::Unavailable, reason::NO_QUORUM),

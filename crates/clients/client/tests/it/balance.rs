@@ -278,7 +278,7 @@ mod extended {
     async fn a_call_under_way_at_a_node_that_stops_moves_under_the_same_request_id() {
         let ca = Ca::new();
         let servers = servers(&ca, 2).await;
-        let client = client(&ca, &servers).with_timeout(Duration::from_secs(60));
+        let client = client(&ca, &servers).with_timeout(Duration::from_mins(1));
         // Known to both, so that nothing is left to a first dial.
         encrypt(&client).await.unwrap();
         encrypt(&client).await.unwrap();

@@ -19,7 +19,7 @@ async fn cache(ca: &Ca, limits: CacheLimits) -> (Server, DataKeyCache) {
 }
 
 fn hour() -> CacheLimits {
-    CacheLimits::new(Duration::from_secs(3600))
+    CacheLimits::new(Duration::from_hours(1))
 }
 
 #[tokio::test]

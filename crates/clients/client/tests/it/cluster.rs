@@ -15,7 +15,7 @@ use crate::support::{Answer, CLUSTER, Ca, Server, closed_port};
 const OTHER_CLUSTER: &str = "00000000-0000-4000-8000-000000000000";
 
 fn config(ca: &Ca, addresses: &[&str]) -> Config {
-    Config::new(addresses, ca.pem()).unwrap().with_timeout(Duration::from_secs(60))
+    Config::new(addresses, ca.pem()).unwrap().with_timeout(Duration::from_mins(1))
 }
 
 fn describe() -> DescribeKeyRequest {

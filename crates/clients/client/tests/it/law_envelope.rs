@@ -1,6 +1,6 @@
 //! Laws of envelopes: decryption returns exactly what was encrypted, and never anything else.
 
-use std::sync::LazyLock;
+use std::{assert_matches, sync::LazyLock};
 
 use proptest::{prelude::*, sample::Index};
 use strongroom_client::{
@@ -94,7 +94,7 @@ fn a_stream_cut_at_any_byte_is_named_truncated() {
             }
         }
         let (error, _) = refused(&vault, &text, b"").await;
-        assert!(matches!(error, EnvelopeError::Header(HeaderError::NotEnvelope)));
+        assert_matches!(error, EnvelopeError::Header(HeaderError::NotEnvelope));
     });
 }
 
@@ -106,14 +106,14 @@ fn chunks_and_header_of_another_message_under_the_same_data_key_are_refused() {
         let other = Pieces::of(&encrypt(&vault, &encryption(), &text).await);
         let spliced = Pieces { header: other.header.clone(), chunks: one.chunks.clone() };
         let (error, released) = refused(&vault, &text, &spliced.join()).await;
-        assert!(matches!(error, EnvelopeError::Chunk(ChunkError::NotAuthentic { chunk: 0 })));
+        assert_matches!(error, EnvelopeError::Chunk(ChunkError::NotAuthentic { chunk: 0 }));
         assert_eq!(released, 0);
         for at in 0..one.chunks.len() {
             let mut spliced = one.clone();
             spliced.chunks[at].clone_from(&other.chunks[at]);
             let (error, released) = refused(&vault, &text, &spliced.join()).await;
             let expected = ChunkError::NotAuthentic { chunk: at as u64 };
-            assert!(matches!(error, EnvelopeError::Chunk(error) if error == expected), "{error}");
+            assert_matches!(error, EnvelopeError::Chunk(error) if error == expected);
             assert_eq!(released, at);
         }
     });
@@ -133,7 +133,7 @@ fn wrapped_keys_of_another_envelope_in_the_list_are_refused() {
         let end = mixed.header.len() - 32;
         mixed.header[48..end].copy_from_slice(&other.header[48..end]);
         let (error, released) = refused(&vault, &text, &mixed.join()).await;
-        assert!(matches!(error, EnvelopeError::NotCommitted), "{error}");
+        assert_matches!(error, EnvelopeError::NotCommitted);
         assert_eq!(released, 0);
     });
 }
@@ -165,7 +165,7 @@ proptest! {
             let (vault, text) = (Vault::new(), plaintext(len));
             let envelope = encrypt(&vault, &encryption(), &text).await;
             let (error, _) = refused(&vault, &text, &[envelope, trailing].concat()).await;
-            assert!(matches!(error, EnvelopeError::Chunk(ChunkError::TrailingBytes)), "{error}");
+            assert_matches!(error, EnvelopeError::Chunk(ChunkError::TrailingBytes));
         });
     }
 
@@ -223,10 +223,10 @@ fn an_envelope_has_no_more_keys_and_no_longer_chunks_than_the_bounds() {
         }
         assert_eq!(run(full.clone()).await.unwrap(), limits::ENVELOPE_KEYS_MAX);
         let error = run(full.with_key_id("too many")).await.unwrap_err();
-        assert!(matches!(error, EnvelopeError::Header(HeaderError::KeyCount { count: 17 })));
+        assert_matches!(error, EnvelopeError::Header(HeaderError::KeyCount { count: 17 }));
         for bytes in [0, CHUNK - 1, limits::ENVELOPE_CHUNK_BYTES_MAX + 1] {
             let error = run(encryption().with_chunk_bytes(bytes)).await.unwrap_err();
-            assert!(matches!(error, EnvelopeError::Header(HeaderError::ChunkBytes { .. })));
+            assert_matches!(error, EnvelopeError::Header(HeaderError::ChunkBytes { .. }));
         }
     });
 }

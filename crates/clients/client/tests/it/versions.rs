@@ -9,7 +9,7 @@ use crate::support::{CLUSTER, Ca, Server, VersionReport, closed_port};
 const TOO_OLD: VersionReport = VersionReport::Program("0.11.0", 23);
 
 fn config(ca: &Ca, addresses: &[&str]) -> Config {
-    Config::new(addresses, ca.pem()).unwrap().with_timeout(Duration::from_secs(60))
+    Config::new(addresses, ca.pem()).unwrap().with_timeout(Duration::from_mins(1))
 }
 
 async fn node(ca: &Ca, report: VersionReport) -> Server {

@@ -35,7 +35,7 @@ use crate::{
 };
 
 /// How long a step waits for pods to be scheduled and their volumes to be attached.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(600);
+const WAIT_TIMEOUT: Duration = Duration::from_mins(10);
 /// The number of pods that form a new cluster. Any others join it afterwards.
 const FOUNDING_PODS: usize = 3;
 

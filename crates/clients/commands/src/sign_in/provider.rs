@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// How long `strongroom login` waits for the user to sign in at the identity provider.
-const BROWSER_SIGN_IN_TIMEOUT: Duration = Duration::from_secs(600);
+const BROWSER_SIGN_IN_TIMEOUT: Duration = Duration::from_mins(10);
 
 #[derive(Args)]
 pub(crate) struct ProviderArgs {

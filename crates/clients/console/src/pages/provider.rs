@@ -35,7 +35,7 @@ use crate::{
 };
 
 /// How long the provider's endpoints are cached.
-const ENDPOINTS_CACHE_TIME: Duration = Duration::from_secs(10 * 60);
+const ENDPOINTS_CACHE_TIME: Duration = Duration::from_mins(10);
 
 /// How long a failure to fetch the endpoints is cached, because each attempt can take long.
 const FAILURE_CACHE_TIME: Duration = Duration::from_secs(10);

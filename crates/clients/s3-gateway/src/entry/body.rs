@@ -15,7 +15,7 @@ use super::chunks;
 use crate::{call::S3Call, content::PlaintextStream, errors};
 
 /// How long a client may send or read nothing before its request fails.
-pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const STALL_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Streams the raw bytes of a request body, and fails if the client stalls.
 pub(super) fn with_stall_timeout(body: Incoming) -> PlaintextStream {

@@ -24,7 +24,7 @@ const PREFIX_BYTES_MAX: usize = 127;
 /// There is no overall timeout, because a download takes as long as its reader does. A store that
 /// fails is given up within two seconds, because the gateway's clients retry their requests too.
 pub(super) const RETRY_LIMITS: RetryLimits = RetryLimits {
-    read_timeout: Duration::from_secs(120),
+    read_timeout: Duration::from_mins(2),
     retries_max: 4,
     pause_max: Duration::from_millis(500),
 };

@@ -2,7 +2,7 @@
 
 mod matrix;
 
-use std::sync::Arc;
+use std::{assert_matches, sync::Arc};
 
 use strongroom_audit::{LeafOutcome, Operation, Reason};
 use strongroom_base::{KeyId, UnixMillis, limits};
@@ -308,7 +308,7 @@ fn both_sides_of_an_agreement_derive_one_secret() {
             derived.map(|derived| derived.secret.expose().to_vec())
         };
         let refused = derive(keys[0], vec![1, 2, 3]).unwrap_err();
-        assert!(matches!(refused, Refusal::InvalidArgument { field: "public_key", .. }));
+        assert_matches!(refused, Refusal::InvalidArgument { field: "public_key", .. });
         let public = keys.map(|key| public_key(&scene, key).unwrap());
         let mut derive = |own: KeyId, peer: &[u8]| {
             let asked = SharedSecretRequest::new(key_ref(own), 1, peer.to_vec()).unwrap();

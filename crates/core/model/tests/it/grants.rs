@@ -1,5 +1,7 @@
 //! Grants: what they allow, and that they begin and end at once.
 
+use std::assert_matches;
+
 use strongroom_base::KeyId;
 use strongroom_crypto::TokenSecret;
 use strongroom_model::{
@@ -146,5 +148,5 @@ fn grants_for_nobody_and_for_what_can_not_be_granted_are_refused() {
     assert!(world.uses(&john, key, &[]));
     create(&mut world, &root, &asked(key, "ec2.amazonaws.com", &["Decrypt"])).unwrap();
     let delete = create(&mut world, &root, &asked(key, "app", &["ScheduleKeyDeletion"]));
-    assert!(matches!(delete, Err(Refusal::MalformedGrant(_))), "{delete:?}");
+    assert_matches!(delete, Err(Refusal::MalformedGrant(_)));
 }

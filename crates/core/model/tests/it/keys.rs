@@ -1,5 +1,7 @@
 //! Keys and their life.
 
+use std::assert_matches;
+
 use strongroom_audit::{AuditEventKind, LeafOutcome, Operation, Reason};
 use strongroom_base::{KeyId, limits};
 use strongroom_model::{
@@ -55,7 +57,7 @@ fn what_is_no_reference_is_refused_by_field() {
         &"x".repeat(limits::KEY_ID_CHARS_MAX + 1),
     ] {
         let refusal = KeyReference::parse("key_id", text).map(|_| ()).unwrap_err();
-        assert!(matches!(refusal, Refusal::InvalidArgument { field: "key_id", .. }), "{text}");
+        assert_matches!(refusal, Refusal::InvalidArgument { field: "key_id", .. }, "{text}");
         let short = "alias/".starts_with(text);
         assert!(short || !refusal.to_string().contains(text), "the value is echoed");
     }
@@ -145,7 +147,7 @@ fn a_disabled_key_refuses_uses_even_those_in_flight() {
     assert_eq!(world.propose(&in_flight.decision), TransactionVerdict::Superseded);
     let refused = generate_data_keys(&world.now.context(), &app, &request, &mut entropy);
     let refusal = world.commit(refused).map(|_| ()).unwrap_err();
-    assert!(matches!(refusal, Refusal::KeyDisabled { .. }));
+    assert_matches!(refusal, Refusal::KeyDisabled { .. });
     let event = world.newest_event();
     assert_eq!(event.kind, AuditEventKind::Use);
     assert_eq!(event.outcome, LeafOutcome::Refused(Reason::KeyDisabled));

@@ -1,5 +1,7 @@
 //! Aliases, tags, descriptions, and how they are used to find keys.
 
+use std::assert_matches;
+
 use strongroom_audit::{Operation, Reason};
 use strongroom_base::{KeyId, limits};
 use strongroom_crypto::TokenSecret;
@@ -92,7 +94,7 @@ fn a_denied_look_is_recorded_with_the_key_that_its_alias_names() {
     let denied =
         decide_denied_read(&world.now.context(), &app, Operation::GetKeyLastUsage, Some(&asked));
     let refusal = world.commit(denied.map(Option::unwrap)).unwrap_err();
-    assert!(matches!(refusal, Refusal::AccessDenied { .. }));
+    assert_matches!(refusal, Refusal::AccessDenied { .. });
     let event = world.newest_event();
     assert_eq!(event.key, Some(key));
     let parameters = event.private.unwrap().parameters;
@@ -131,7 +133,7 @@ fn a_use_through_an_alias_that_changes_meanwhile_is_decided_again_under_the_new_
     world.commit(deleted).unwrap();
     assert_eq!(world.propose(&in_flight.decision), TransactionVerdict::Superseded);
     let again = use_it(&world);
-    assert!(matches!(world.commit(Ok(again)).err(), Some(Refusal::AliasNotFound)));
+    assert_matches!(world.commit(Ok(again)).err(), Some(Refusal::AliasNotFound));
     assert_eq!(names(&world, &root, new), [""; 0]);
 }
 

@@ -1,5 +1,7 @@
 //! A retired key version does not decrypt, until somebody undoes that.
 
+use std::assert_matches;
+
 use strongroom_base::{KeyId, KeyVersion};
 use strongroom_crypto::{SecretBytes, TokenSecret};
 use strongroom_model::{
@@ -98,10 +100,7 @@ fn the_current_version_is_never_retired() {
     let mut scene = Scene::new(false);
     for lowest in [0, 4, u32::MAX] {
         let refused = scene.retire_before(lowest).unwrap_err();
-        assert!(
-            matches!(refused, Refusal::InvalidArgument { field: "min_decryption_version", .. }),
-            "{refused}"
-        );
+        assert_matches!(refused, Refusal::InvalidArgument { field: "min_decryption_version", .. });
     }
     assert_eq!(scene.decrypting_versions(), [1, 2, 3]);
 }

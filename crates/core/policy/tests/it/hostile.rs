@@ -1,5 +1,7 @@
 //! Documents and requests that somebody made to get around a rule, or to keep a node busy.
 
+use std::assert_matches;
+
 use strongroom_policy::{
     Action, ApplicablePolicies, ConstraintPairs, Grant, GrantContextConstraint, GrantError,
     NamedPolicy, PolicyCaller, PolicyDocument, PolicyKind, PolicyRequest, decide, limits,
@@ -271,7 +273,7 @@ fn grants_that_can_not_be_are_refused() {
     );
     for grantee in ["*", "", "alice", "arn:aws:iam::111122223333:user/*", "arn:aws:s3:::bucket"] {
         let error = Grant::new("grant", grantee, None, ["Decrypt"], None).unwrap_err();
-        assert!(matches!(error, GrantError::Principal { .. }), "{grantee}");
+        assert_matches!(error, GrantError::Principal { .. }, "{grantee}");
     }
 }
 

@@ -1,5 +1,7 @@
 //! The guarantees of guarded transactions, one law per test.
 
+use std::assert_matches;
+
 use prost::Message;
 use strongroom_audit::{MerkleFrontier, verify_consistency, verify_inclusion};
 use strongroom_base::{AuditSequence, BarrierEpoch, LogIndex, UnixMillis, limits};
@@ -202,7 +204,7 @@ fn a_cluster_version_beyond_this_program_stops_it_before_anything_is_kept() {
     let entry = command(0, &batch(2, vec![guard.clone()], vec![newer]));
     let error = apply(&mut log.tables, &ProposerPolicy::Anyone, LogIndex(2), &entry).unwrap_err();
     let cluster = CLUSTER_VERSION_MAX + 1;
-    assert!(matches!(error, TablesError::ProgramTooOld { cluster: it, .. } if it == cluster));
+    assert_matches!(error, TablesError::ProgramTooOld { cluster: it, .. } if it == cluster);
     let undecodable = transaction(1, 1, vec![put_plain(PlainName::Cluster, b"\xff")]);
     assert_eq!(log.verdicts(vec![guard], vec![undecodable]), [TransactionVerdict::Malformed]);
 }

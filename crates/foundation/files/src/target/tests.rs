@@ -2,6 +2,7 @@
 //! tried with the program: `no_hard_links` of the scenarios.
 
 use std::{
+    assert_matches,
     os::unix::fs::{MetadataExt as _, symlink},
     thread,
 };
@@ -25,7 +26,7 @@ fn an_existing_file_is_kept_unless_it_may_be_replaced() {
     let path = folder.path().join("secret");
     write(&path, b"one", OverwritePolicy::Refuse).unwrap();
     let refused = write(&path, b"two", OverwritePolicy::Refuse);
-    assert!(matches!(refused, Err(WriteError::Exists { .. })), "{refused:?}");
+    assert_matches!(refused, Err(WriteError::Exists { .. }));
     assert_eq!(fs::read(&path).unwrap(), b"one");
     write(&path, b"two", OverwritePolicy::Replace).unwrap();
     assert_eq!(fs::read(&path).unwrap(), b"two");
@@ -128,7 +129,7 @@ fn of_results_that_belong_together_all_are_there_or_none() {
     let [blob, key] = open();
     fs::write(&paths[1], "theirs").unwrap();
     let written = write_together(vec![(blob, b"1"), (key, b"2")]);
-    assert!(matches!(written, Err(WriteError::Exists { .. })), "{written:?}");
+    assert_matches!(written, Err(WriteError::Exists { .. }));
     assert_eq!(names(&folder), 1);
     fs::remove_file(&paths[1]).unwrap();
     let [blob, key] = open();

@@ -1,5 +1,5 @@
 use std::{
-    io,
+    assert_matches, io,
     net::SocketAddr,
     sync::{Arc, atomic::AtomicUsize, atomic::Ordering},
     time::Duration,
@@ -33,7 +33,7 @@ async fn refusal(pki: &Pki, client: &Client) -> HandshakeError {
 async fn no_certificate_is_refused_on_the_peer_listener() {
     let pki = Pki::new(cluster(1));
     let error = refusal(&pki, &Client::anonymous()).await;
-    assert!(matches!(error, HandshakeError::NoCertificate), "{error:?}");
+    assert_matches!(error, HandshakeError::NoCertificate);
 }
 
 #[tokio::test]
@@ -43,7 +43,7 @@ async fn a_foreign_ca_is_refused_even_under_the_same_name() {
         for listener in [ListenerKind::Peer, ListenerKind::Client] {
             let client = Client::with(&foreign.node_files(2));
             let error = handshake_at_server(&pki.store(1), listener, &client).await.unwrap_err();
-            assert!(matches!(error, HandshakeError::UntrustedIssuer), "{error:?}");
+            assert_matches!(error, HandshakeError::UntrustedIssuer);
         }
     }
 }
@@ -56,7 +56,7 @@ async fn a_client_certificate_is_refused_on_the_peer_listener() {
     for identity in [pki.client_identity("app"), operator] {
         let client = Client::with(&pki.issue(&identity, crate::testing::valid()));
         let error = refusal(&pki, &client).await;
-        assert!(matches!(error, HandshakeError::Identity(IdentityError::NotNode)), "{error:?}");
+        assert_matches!(error, HandshakeError::Identity(IdentityError::NotNode));
     }
 }
 
@@ -80,10 +80,10 @@ async fn a_certificate_outside_its_validity_is_refused_on_both_listeners() {
     for listener in [ListenerKind::Peer, ListenerKind::Client] {
         let client = Client::with(&pki.issue(&pki.node_identity(2), expired()));
         let error = handshake_at_server(&pki.store(1), listener, &client).await.unwrap_err();
-        assert!(matches!(error, HandshakeError::Expired), "{error:?}");
+        assert_matches!(error, HandshakeError::Expired);
         let client = Client::with(&pki.issue(&pki.node_identity(2), not_yet_valid()));
         let error = handshake_at_server(&pki.store(1), listener, &client).await.unwrap_err();
-        assert!(matches!(error, HandshakeError::NotYetValid), "{error:?}");
+        assert_matches!(error, HandshakeError::NotYetValid);
     }
 }
 
@@ -125,7 +125,7 @@ async fn a_certificate_for_servers_only_is_no_client() {
     let uri = pki.node_identity(2).to_string();
     let files = pki.issue_odd(&[uri], &[ExtendedKeyUsagePurpose::ServerAuth]);
     let error = refusal(&pki, &Client::with(&files)).await;
-    assert!(matches!(error, HandshakeError::WrongPurpose), "{error:?}");
+    assert_matches!(error, HandshakeError::WrongPurpose);
 }
 
 #[tokio::test]
@@ -133,7 +133,7 @@ async fn tls_1_2_is_for_the_client_listener_only() {
     let pki = Pki::new(cluster(1));
     let client = Client { versions: vec![&TLS12], ..Client::with(&pki.node_files(2)) };
     let error = refusal(&pki, &client).await;
-    assert!(matches!(error, HandshakeError::NothingInCommon(_)), "{error:?}");
+    assert_matches!(error, HandshakeError::NothingInCommon(_));
     assert!(handshake_at_server(&pki.store(1), ListenerKind::Client, &client).await.is_ok());
 }
 
@@ -162,7 +162,7 @@ async fn members_speak_http2_and_callers_may_speak_http1() {
         let client = Client { alpn, ..Client::with(&pki.node_files(2)) };
         let refused = handshake_at_server(&pki.store(1), ListenerKind::Peer, &client).await;
         let error = refused.unwrap_err();
-        assert!(matches!(error, HandshakeError::NoHttp2), "{error:?}");
+        assert_matches!(error, HandshakeError::NoHttp2);
         assert!(handshake_at_server(&pki.store(1), ListenerKind::Client, &client).await.is_ok());
     }
 }
@@ -310,7 +310,7 @@ async fn a_connection_that_says_nothing_is_dropped() {
     let server = Server::start(pki.store(1), ListenerKind::Client, limits).await;
     let mut silent = TcpStream::connect(server.address).await.unwrap();
     let ended = tokio::time::timeout(LONG, silent.read(&mut [0; 16])).await.unwrap();
-    assert!(matches!(ended, Ok(0) | Err(_)), "the connection is closed: {ended:?}");
+    assert_matches!(ended, Ok(0) | Err(_), "the connection is closed");
     until("it is counted", || server.counts().handshake_timeout == 1).await;
     assert_eq!(server.counts().open, 0);
 }

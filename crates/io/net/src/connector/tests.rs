@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use rcgen::ExtendedKeyUsagePurpose;
 use rustls::{ServerConfig, server::WebPkiClientVerifier, sign::SingleCertAndKey};
 use std::net::SocketAddr;
@@ -78,10 +80,7 @@ async fn a_node_of_another_cluster_is_refused() {
     let pki = Pki::new(cluster(1));
     let stranger = PeerIdentity::node(cluster(2), node(2));
     let error = refusal(&pki, &pki.issue(&stranger, valid())).await;
-    assert!(
-        matches!(error, HandshakeError::Identity(IdentityError::OtherCluster { .. })),
-        "{error:?}"
-    );
+    assert_matches!(error, HandshakeError::Identity(IdentityError::OtherCluster { .. }));
 }
 
 #[tokio::test]
@@ -89,7 +88,7 @@ async fn a_foreign_ca_is_refused_even_under_the_same_name() {
     let pki = Pki::new(cluster(1));
     for foreign in [Pki::new(cluster(1)), Pki::new(cluster(2))] {
         let error = refusal(&pki, &foreign.node_files(2)).await;
-        assert!(matches!(error, HandshakeError::UntrustedIssuer), "{error:?}");
+        assert_matches!(error, HandshakeError::UntrustedIssuer);
     }
 }
 
@@ -97,21 +96,21 @@ async fn a_foreign_ca_is_refused_even_under_the_same_name() {
 async fn a_certificate_outside_its_validity_is_refused() {
     let pki = Pki::new(cluster(1));
     let error = refusal(&pki, &pki.issue(&pki.node_identity(2), expired())).await;
-    assert!(matches!(error, HandshakeError::Expired), "{error:?}");
+    assert_matches!(error, HandshakeError::Expired);
     let error = refusal(&pki, &pki.issue(&pki.node_identity(2), not_yet_valid())).await;
-    assert!(matches!(error, HandshakeError::NotYetValid), "{error:?}");
+    assert_matches!(error, HandshakeError::NotYetValid);
 }
 
 #[tokio::test]
 async fn a_client_certificate_makes_no_server() {
     let pki = Pki::new(cluster(1));
     let error = refusal(&pki, &pki.issue(&pki.client_identity("app"), valid())).await;
-    assert!(matches!(error, HandshakeError::WrongPurpose), "{error:?}");
+    assert_matches!(error, HandshakeError::WrongPurpose);
     // It is refused even with the right purpose, because it is no node.
     let both = [ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     let files = pki.issue_odd(&[pki.client_identity("app").to_string()], &both);
     let error = refusal(&pki, &files).await;
-    assert!(matches!(error, HandshakeError::Identity(IdentityError::NotNode)), "{error:?}");
+    assert_matches!(error, HandshakeError::Identity(IdentityError::NotNode));
 }
 
 #[tokio::test]
@@ -121,9 +120,9 @@ async fn any_number_of_identities_but_one_is_refused() {
     let wrong = pki.node_identity(3).to_string();
     let server_auth = [ExtendedKeyUsagePurpose::ServerAuth];
     let error = refusal(&pki, &pki.issue_odd(&[right, wrong], &server_auth)).await;
-    assert!(matches!(error, HandshakeError::Identity(IdentityError::Several)), "{error:?}");
+    assert_matches!(error, HandshakeError::Identity(IdentityError::Several));
     let error = refusal(&pki, &pki.issue_odd(&[], &server_auth)).await;
-    assert!(matches!(error, HandshakeError::Identity(IdentityError::Missing)), "{error:?}");
+    assert_matches!(error, HandshakeError::Identity(IdentityError::Missing));
 }
 
 #[tokio::test]
@@ -152,14 +151,11 @@ async fn nobody_listening_and_nobody_answering_are_told_apart() {
     let (tcp, address) = bind().await;
     let impatient = PeerConnector::new(pki.store(1), node(2), Duration::from_millis(100));
     let error = impatient.clone().call(uri(address)).await.err().unwrap();
-    assert!(
-        matches!(&error, ConnectError::Timeout { timeout_ms: 100, address: at }
-            if *at == address.to_string()),
-        "{error:?}"
-    );
+    assert_matches!(&error, ConnectError::Timeout { timeout_ms: 100, address: at }
+            if *at == address.to_string());
     drop(tcp);
     let error = dial(&pki, 2, address).await.err().unwrap();
-    assert!(matches!(error, ConnectError::Dial { .. }), "{error:?}");
+    assert_matches!(error, ConnectError::Dial { .. });
 }
 
 #[tokio::test]

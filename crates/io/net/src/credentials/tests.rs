@@ -1,4 +1,4 @@
-use std::fs;
+use std::{assert_matches, fs};
 
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, KeyPair, SanType, date_time_ymd};
 use zeroize::ZeroizeOnDrop;
@@ -23,10 +23,7 @@ fn a_certificate_that_ends_before_it_begins_is_refused() {
     fs::write(&files.cert, params.self_signed(&key).unwrap().pem()).unwrap();
     fs::write(&files.key, key.serialize_pem()).unwrap();
     let error = TlsCredentials::load(&pki.paths(&files)).err().unwrap();
-    assert!(
-        matches!(&error, CertificateLoadError::Validity { path } if *path == files.cert),
-        "{error:?}"
-    );
+    assert_matches!(&error, CertificateLoadError::Validity { path } if *path == files.cert);
 }
 
 #[test]
@@ -52,7 +49,7 @@ async fn an_ended_ca_beside_a_valid_one_is_not_trusted() {
     let client_auth = [ExtendedKeyUsagePurpose::ClientAuth];
     let files = ended.issue_odd(&[pki.node_identity(2).to_string()], &client_auth);
     let refused = handshake_at_server(&store, ListenerKind::Peer, &Client::with(&files)).await;
-    assert!(matches!(refused, Err(HandshakeError::UntrustedIssuer)), "{refused:?}");
+    assert_matches!(refused, Err(HandshakeError::UntrustedIssuer));
     let client = Client::with(&pki.node_files(2));
     assert!(handshake_at_server(&store, ListenerKind::Peer, &client).await.is_ok());
 }

@@ -1,4 +1,4 @@
-use std::os::unix::fs::PermissionsExt as _;
+use std::{assert_matches, os::unix::fs::PermissionsExt as _};
 
 use rustls_pki_types::{CertificateDer, pem::PemObject as _};
 use tempfile::TempDir;
@@ -29,17 +29,14 @@ fn nothing_is_overwritten() {
     let dir = pki.dir.path();
     let before = fs::read(dir.join(CA_KEY_FILE)).unwrap();
     let again = DevelopmentCa::create(dir, cluster(2), valid()).err().unwrap();
-    assert!(matches!(again, CertificateIssueError::Exists { .. }), "{again:?}");
+    assert_matches!(again, CertificateIssueError::Exists { .. });
     assert_eq!(fs::read(dir.join(CA_KEY_FILE)).unwrap(), before);
 
     let files = pki.ca.issue_client(dir, "app", valid()).unwrap();
     let before = fs::read(&files.key).unwrap();
     fs::remove_file(&files.cert).unwrap();
     let again = pki.ca.issue_client(dir, "app", valid()).unwrap_err();
-    assert!(
-        matches!(&again, CertificateIssueError::Exists { path } if *path == files.key),
-        "{again:?}"
-    );
+    assert_matches!(&again, CertificateIssueError::Exists { path } if *path == files.key);
     assert_eq!(fs::read(&files.key).unwrap(), before);
     assert!(!files.cert.exists());
 }
@@ -50,7 +47,7 @@ fn names_that_no_identity_can_carry_are_refused_and_nothing_is_written() {
     let before = entries(pki.dir.path());
     for name in ["", "../x", "a b", "a/b", &"n".repeat(65)] {
         let error = pki.ca.issue_operator(pki.dir.path(), name, valid()).unwrap_err();
-        assert!(matches!(error, CertificateIssueError::Name(_)), "{name:?}: {error:?}");
+        assert_matches!(error, CertificateIssueError::Name(_), "{name:?}");
     }
     assert_eq!(entries(pki.dir.path()), before);
 }
@@ -67,7 +64,7 @@ fn a_validity_that_ends_before_it_begins_or_leaves_the_calendar_is_refused() {
     ] {
         let validity = ValidityPeriod { not_before, not_after };
         let error = pki.ca.issue_client(pki.dir.path(), "app", validity).unwrap_err();
-        assert!(matches!(error, CertificateIssueError::Validity), "{error:?}");
+        assert_matches!(error, CertificateIssueError::Validity);
     }
 }
 
@@ -110,7 +107,7 @@ fn a_certificate_ends_with_its_ca_at_the_latest() {
     }
     let late = ValidityPeriod { not_before: now + DAY * 20, not_after: now + DAY * 30 };
     let error = pki.ca.issue_client(pki.dir.path(), "late", late).unwrap_err();
-    assert!(matches!(error, CertificateIssueError::Validity), "{error:?}");
+    assert_matches!(error, CertificateIssueError::Validity);
 }
 
 #[test]
@@ -124,10 +121,7 @@ fn a_key_whose_certificate_is_not_written_does_not_stay() {
     let issue =
         |files: &IssuedFiles| pki.ca.issue_to(files, &identity, &HostNames::default(), valid());
     let error = issue(&files).unwrap_err();
-    assert!(
-        matches!(&error, CertificateIssueError::Io { path, .. } if *path == files.cert),
-        "{error:?}"
-    );
+    assert_matches!(&error, CertificateIssueError::Io { path, .. } if *path == files.cert);
     assert_eq!(entries(&dir), Vec::<String>::new());
     let files = IssuedFiles { cert: dir.join("cert.pem"), ..files };
     issue(&files).unwrap();
@@ -139,18 +133,18 @@ fn a_ca_with_the_key_of_another_or_no_ca_at_all_is_not_opened() {
     let pki = Pki::new(cluster(1));
     let dir = TempDir::new().unwrap();
     let open = || DevelopmentCa::load(dir.path()).err().unwrap();
-    assert!(matches!(open(), CertificateIssueError::Io { .. }));
+    assert_matches!(open(), CertificateIssueError::Io { .. });
 
     fs::copy(pki.dir.path().join(CA_CERTIFICATE_FILE), dir.path().join(CA_CERTIFICATE_FILE))
         .unwrap();
     fs::copy(Pki::new(cluster(1)).dir.path().join(CA_KEY_FILE), dir.path().join(CA_KEY_FILE))
         .unwrap();
-    assert!(matches!(open(), CertificateIssueError::KeyMismatch { .. }));
+    assert_matches!(open(), CertificateIssueError::KeyMismatch { .. });
 
     let leaf = pki.node_files(1);
     fs::copy(&leaf.cert, dir.path().join(CA_CERTIFICATE_FILE)).unwrap();
     fs::copy(&leaf.key, dir.path().join(CA_KEY_FILE)).unwrap();
-    assert!(matches!(open(), CertificateIssueError::NotDevelopmentCa { .. }));
+    assert_matches!(open(), CertificateIssueError::NotDevelopmentCa { .. });
 }
 
 #[test]

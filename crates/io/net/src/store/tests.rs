@@ -1,4 +1,4 @@
-use std::{os::unix::fs::symlink, time::SystemTime};
+use std::{assert_matches, os::unix::fs::symlink, time::SystemTime};
 
 use rcgen::ExtendedKeyUsagePurpose;
 use rustls_pki_types::UnixTime;
@@ -57,7 +57,7 @@ fn a_half_replaced_pair_is_refused_and_the_whole_one_taken() {
     let first = renewal.store.not_after();
     replace(&renewal.next.cert, &renewal.files.cert);
     let error = renewal.store.reload().unwrap_err();
-    assert!(matches!(error, CertificateLoadError::KeyMismatch { .. }), "{error:?}");
+    assert_matches!(error, CertificateLoadError::KeyMismatch { .. });
     assert_eq!(renewal.store.not_after(), first);
     replace(&renewal.next.key, &renewal.files.key);
     renewal.store.reload().unwrap();
@@ -87,12 +87,12 @@ fn files_cut_short_at_any_place_are_refused() {
 fn a_certificate_of_somebody_else_is_refused() {
     let renewal = Renewal::new();
     let error = renewal.refused(&renewal.pki.node_files(2));
-    assert!(matches!(error, CertificateLoadError::IdentityChanged { .. }), "{error:?}");
+    assert_matches!(error, CertificateLoadError::IdentityChanged { .. });
     let stranger = PeerIdentity::node(cluster(2), node(1));
     let error = renewal.refused(&renewal.pki.issue(&stranger, valid()));
-    assert!(matches!(error, CertificateLoadError::IdentityChanged { .. }), "{error:?}");
+    assert_matches!(error, CertificateLoadError::IdentityChanged { .. });
     let error = renewal.refused(&Pki::new(cluster(1)).node_files(1));
-    assert!(matches!(error, CertificateLoadError::NotFromCa { .. }), "{error:?}");
+    assert_matches!(error, CertificateLoadError::NotFromCa { .. });
     let error = renewal.refused(&renewal.pki.issue_odd(&[], &[]));
     let none =
         matches!(error, CertificateLoadError::Identity { source: IdentityError::Missing, .. });
@@ -104,7 +104,7 @@ fn an_expired_certificate_does_not_replace_a_valid_one_but_is_taken_at_start() {
     let renewal = Renewal::new();
     let old = renewal.pki.issue(&renewal.pki.node_identity(1), expired());
     let error = renewal.refused(&old);
-    assert!(matches!(error, CertificateLoadError::NotValidNow { .. }), "{error:?}");
+    assert_matches!(error, CertificateLoadError::NotValidNow { .. });
     let store = CertStore::load(renewal.pki.paths(&old)).unwrap();
     assert!(!store.current().is_valid_at(now()));
 }
@@ -116,7 +116,7 @@ fn a_certificate_without_a_nodes_purposes_is_refused_at_home() {
     for purpose in [ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth] {
         let files = pki.issue_odd(std::slice::from_ref(&uri), &[purpose]);
         let error = CertStore::load(pki.paths(&files)).err().unwrap();
-        assert!(matches!(error, CertificateLoadError::NotFromCa { .. }), "{error:?}");
+        assert_matches!(error, CertificateLoadError::NotFromCa { .. });
     }
 }
 
@@ -129,32 +129,23 @@ fn files_that_are_missing_empty_or_huge_are_named() {
 
     let absent = pki.dir.path().join("absent.pem");
     let error = load(&TlsPaths { ca: absent.clone(), ..paths.clone() });
-    assert!(
-        matches!(&error, CertificateLoadError::Read { path, .. } if *path == absent),
-        "{error:?}"
-    );
+    assert_matches!(&error, CertificateLoadError::Read { path, .. } if *path == absent);
 
     let empty = pki.dir.path().join("empty.pem");
     fs::write(&empty, "").unwrap();
     let error = load(&TlsPaths { cert: empty.clone(), ..paths.clone() });
-    assert!(
-        matches!(&error, CertificateLoadError::Pem { source: PemError::Empty, .. }),
-        "{error:?}"
-    );
+    assert_matches!(&error, CertificateLoadError::Pem { source: PemError::Empty, .. });
     let error = load(&TlsPaths { key: empty, ..paths.clone() });
-    assert!(
-        matches!(&error, CertificateLoadError::Pem { source: PemError::Empty, .. }),
-        "{error:?}"
-    );
+    assert_matches!(&error, CertificateLoadError::Pem { source: PemError::Empty, .. });
     let error = load(&TlsPaths { cert: files.key.clone(), ..paths.clone() });
-    assert!(matches!(&error, CertificateLoadError::NoCertificate { .. }), "{error:?}");
+    assert_matches!(&error, CertificateLoadError::NoCertificate { .. });
     let error = load(&TlsPaths { key: files.cert.clone(), ..paths.clone() });
-    assert!(matches!(&error, CertificateLoadError::NoKey { .. }), "{error:?}");
+    assert_matches!(&error, CertificateLoadError::NoKey { .. });
 
     let huge = pki.dir.path().join("huge.pem");
     fs::write(&huge, vec![b'\n'; 1024 * 1024 + 1]).unwrap();
     let error = load(&TlsPaths { ca: huge, ..paths });
-    assert!(matches!(&error, CertificateLoadError::TooLarge { .. }), "{error:?}");
+    assert_matches!(&error, CertificateLoadError::TooLarge { .. });
 }
 
 #[test]

@@ -10,7 +10,7 @@ use crate::fetch::ProviderFetchError;
 /// The default time between two polls, and also what `slow_down` adds to it.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a device sign-in is polled at most, whatever lifetime the identity provider states.
-const DEVICE_CODE_LIFETIME_MAX: Duration = Duration::from_secs(1800);
+const DEVICE_CODE_LIFETIME_MAX: Duration = Duration::from_mins(30);
 
 /// A device sign-in in progress: the page and code to show the person, and what is needed to poll
 /// for the result.

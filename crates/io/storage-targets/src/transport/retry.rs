@@ -26,7 +26,7 @@ impl RetryLimits {
     /// The limits for backups, the audit archive and feeds, which wait for a busy store for about 30
     /// seconds.
     pub const STORAGE_LOCATION: Self = Self {
-        read_timeout: Duration::from_secs(300),
+        read_timeout: Duration::from_mins(5),
         retries_max: 13,
         pause_max: Duration::from_secs(3),
     };

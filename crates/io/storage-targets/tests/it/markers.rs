@@ -1,6 +1,6 @@
 //! A directory is a cluster's store only if it has the cluster's marker or files.
 
-use std::{fs, path::Path};
+use std::{assert_matches, fs, path::Path};
 
 use strongroom_files::OverwritePolicy;
 use strongroom_storage_targets::{StorageLocation, StorageLocationError, StoreOwner};
@@ -37,7 +37,7 @@ async fn an_empty_mount_point_is_down_and_gets_no_file() {
         share.probe(1).await.err(),
     ];
     for error in errors {
-        assert!(matches!(error, Some(StorageLocationError::NotAStore { .. })), "{error:?}");
+        assert_matches!(error, Some(StorageLocationError::NotAStore { .. }));
     }
     assert!(share.put_backup("new.srb", source(&backup(10), false)).await.is_err());
 

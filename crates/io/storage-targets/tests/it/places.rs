@@ -177,6 +177,8 @@ async fn files_that_are_no_backups_are_told_from_damaged_ones() {
 }
 
 mod extended {
+    use std::assert_matches;
+
     use strongroom_files::OverwritePolicy;
     use strongroom_testkit::{StoreRequest, WrongAnswer};
 
@@ -188,7 +190,7 @@ mod extended {
         assert_eq!(SegmentFolder::branches(&bucket(&store)).await.unwrap(), []);
         store.set_fault(Some(ObjectStoreFault::Unrouted));
         let listed = SegmentFolder::branches(&bucket(&store)).await;
-        assert!(matches!(listed, Err(StorageLocationError::Store(_))), "{listed:?}");
+        assert_matches!(listed, Err(StorageLocationError::Store(_)));
     }
 
     #[tokio::test]
@@ -196,10 +198,7 @@ mod extended {
         let store = FakeObjectStore::start().await.unwrap();
         store.set_fault(Some(ObjectStoreFault::TakesName));
         let refused = put(&bucket(&store), &backup(1_000)).await;
-        assert!(
-            matches!(refused, Err(PutBackupError::Archive(StorageLocationError::Exists { .. }))),
-            "{refused:?}"
-        );
+        assert_matches!(refused, Err(PutBackupError::Archive(StorageLocationError::Exists { .. })));
         assert_eq!(store.object("bucket/some/prefix/new.srb").unwrap(), "another's");
     }
 
@@ -226,7 +225,7 @@ mod extended {
         put(&location, &backup(1_000)).await.unwrap();
         location.write("a", "first".into(), OverwritePolicy::Refuse).await.unwrap();
         let second = location.write("a", "second".into(), OverwritePolicy::Refuse).await;
-        assert!(matches!(second, Err(StorageLocationError::Exists { .. })), "{second:?}");
+        assert_matches!(second, Err(StorageLocationError::Exists { .. }));
     }
 
     #[tokio::test]

@@ -244,7 +244,7 @@ mod tests {
         let (watch, now) = (CallClass::from_path("/grpc.health.v1.Health/Watch"), Instant::now());
         let take = |now| bounds.try_acquire(watch, None, now);
         let held: Vec<_> = std::iter::from_fn(|| take(now)).collect();
-        assert!(take(now + Duration::from_secs(3600)).is_some());
+        assert!(take(now + Duration::from_hours(1)).is_some());
         held[0].slot.as_ref().unwrap().ended().await;
     }
 }

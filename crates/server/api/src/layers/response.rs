@@ -272,7 +272,7 @@ mod tests {
         let silent = StreamBody::new(tokio_stream::pending::<Result<Frame<Bytes>, Status>>());
         let silent = tonic::body::Body::new(silent);
         let mut stream = StreamingResponseBody::new(silent, Arc::clone(&bounds), None, oldest);
-        let later = now + Duration::from_secs(3600);
+        let later = now + Duration::from_hours(1);
         assert!(bounds.try_acquire(watch, None, later).is_some());
         let end = stream.frame().await.unwrap().unwrap().into_trailers().unwrap();
         let status = Status::from_header_map(&end).unwrap();

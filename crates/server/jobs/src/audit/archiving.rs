@@ -31,9 +31,9 @@ use super::{commit, files, open_archived_log, read_state, repair, sign_note, ver
 /// Interval between checks of the archive while there is nothing to write to it.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// The same for an archive in the backup location, which the inspection of the backups watches too.
-const DEFAULT_ARCHIVE_IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(600);
+const DEFAULT_ARCHIVE_IDLE_CHECK_INTERVAL: Duration = Duration::from_mins(10);
 /// Time limit for archiving one segment. A network file system can hang indefinitely.
-const SEGMENT_TIMEOUT: Duration = Duration::from_secs(300);
+const SEGMENT_TIMEOUT: Duration = Duration::from_mins(5);
 /// Time limit for reading the archive's checkpoint, with which every step begins.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 /// Delay before a retry after a failure. Also the time limit for catching up with the Raft log.

@@ -34,7 +34,7 @@ use super::{
 /// Maximum delay before a failed delivery is retried.
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(15);
 /// Time limit for reading one batch of events from the archive.
-const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(60);
+const ARCHIVE_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Runs one delivery task for each active feed while this node is the leader. Never returns.
 pub async fn run_audit_feeds(core: Arc<NodeCore>) {

@@ -20,7 +20,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(20);
 /// retained ones. Each run rewrites the look-up tables and the tree of all retained events.
 const PRUNED_FRACTION_DIVISOR: u64 = 8;
 /// Space is reclaimed after this time at the latest, however few events were pruned.
-const RECLAIM_INTERVAL_MAX: Duration = Duration::from_secs(3600);
+const RECLAIM_INTERVAL_MAX: Duration = Duration::from_hours(1);
 
 /// Reclaims the disk space of pruned events whenever enough have accumulated or the disk is low.
 /// Never returns.

@@ -47,7 +47,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 const SLOW_STEP_THRESHOLD: Duration = Duration::from_secs(10);
 /// How much longer a slow step may run before it is abandoned. A network file system can hang
 /// indefinitely.
-const STEP_TIMEOUT: Duration = Duration::from_secs(120);
+const STEP_TIMEOUT: Duration = Duration::from_mins(2);
 /// The restore chain is checked before held key material is released, but such checks may take only
 /// about `1 / CHECK_TIME_DIVISOR` of the time.
 const CHECK_TIME_DIVISOR: u32 = 10;

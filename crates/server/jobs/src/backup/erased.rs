@@ -22,7 +22,7 @@ use strongroom_storage::ErasureExtent;
 use crate::erasure;
 
 /// Time limit for rewriting the table files. After that, the backup is created anyway.
-const REWRITE_TIMEOUT: Duration = Duration::from_secs(60);
+const REWRITE_TIMEOUT: Duration = Duration::from_mins(1);
 /// How long a backup waits for the leader to encrypt all rows again after a rekey. It is short,
 /// because no backup opens with the new shares yet.
 const REKEY_TIMEOUT: Duration = Duration::from_secs(15);

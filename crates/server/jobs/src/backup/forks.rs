@@ -36,7 +36,7 @@ const REMEMBERED_SEGMENTS_MAX: usize = 20_000;
 const STEPS_BACK_MAX: usize = 4;
 /// Maximum delay before an unreadable header is read again. Up to this limit, the delay is as long
 /// as the header has been failing.
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(3600);
+const RETRY_DELAY_MAX: Duration = Duration::from_hours(1);
 /// How long fork detection waits to catch up with the Raft log before it decides that a file is
 /// ahead of this cluster.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);

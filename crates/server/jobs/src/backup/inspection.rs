@@ -29,12 +29,12 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const BUSY_INTERVAL: Duration = Duration::from_secs(30);
 /// While the cluster writes nothing, the interval between inspections is a tenth of the idle time,
 /// up to this limit.
-const IDLE_INTERVAL_MAX: Duration = Duration::from_secs(300);
+const IDLE_INTERVAL_MAX: Duration = Duration::from_mins(5);
 /// The idle interval is also at least this long for each listed file, up to [`INSPECTION_INTERVAL_MAX`]. A
 /// file costs an inspection less than 1,000 bytes, so this limits traffic to 1.3 GB a month.
 const IDLE_INTERVAL_PER_FILE: Duration = Duration::from_secs(2);
 /// The longest time between two inspections of the backup location, however many files it has.
-const INSPECTION_INTERVAL_MAX: Duration = Duration::from_secs(3600);
+const INSPECTION_INTERVAL_MAX: Duration = Duration::from_hours(1);
 /// Number of segments whose first byte one inspection reads.
 const SPOT_CHECK_SEGMENTS: usize = 64;
 /// Maximum number of bytes that are read again within `backup.reread_interval_ms`.
@@ -44,7 +44,7 @@ const REREAD_BYTES_MAX: u64 = 1 << 30;
 const FIRST_REREAD_BYTES: u64 = 16 << 20;
 /// Time limit for listing and for reading, because a network file system can hang indefinitely.
 /// Reading gets one more second for each MiB of the restore chain.
-const INSPECTION_TIMEOUT: Duration = Duration::from_secs(120);
+const INSPECTION_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Inspects the backup location periodically while this node is the leader. Never returns.
 pub async fn run(core: Arc<NodeCore>, store: Arc<SharedBackupLocation>) {

@@ -40,7 +40,7 @@ use super::{
 /// Interval between checks whether a backup is due.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Delay before the next attempt if the result of the last one could not be recorded.
-const RETRY_DELAY: Duration = Duration::from_secs(60);
+const RETRY_DELAY: Duration = Duration::from_mins(1);
 
 /// Why a scheduled backup was not created.
 #[derive(Debug, thiserror::Error)]

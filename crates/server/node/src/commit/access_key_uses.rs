@@ -12,7 +12,7 @@ use strongroom_crypto::AccessKeyId;
 use crate::clock::WallClock;
 
 /// The minimum interval between two recorded uses of the same access key.
-pub const RECORD_INTERVAL: Duration = Duration::from_secs(3600);
+pub const RECORD_INTERVAL: Duration = Duration::from_hours(1);
 
 /// The maximum number of access keys whose use is stored in one transaction.
 const BATCH_KEYS_MAX: usize = 100;

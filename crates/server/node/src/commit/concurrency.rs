@@ -146,7 +146,7 @@ mod tests {
     }
 
     fn late() -> Instant {
-        Instant::now() + Duration::from_secs(60)
+        Instant::now() + Duration::from_mins(1)
     }
 
     fn owner(byte: u8) -> SlotOwner {
@@ -187,7 +187,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_work_that_waits_counts_as_load() {
-        let (turns, late) = (ConcurrencyLimiter::new(1), Instant::now() + Duration::from_secs(60));
+        let (turns, late) = (ConcurrencyLimiter::new(1), Instant::now() + Duration::from_mins(1));
         let _running = turns.acquire(None, late).await.unwrap();
         assert!(!turns.is_busy());
         let mut second = Box::pin(turns.acquire(None, late));

@@ -41,7 +41,7 @@ use crate::{
 
 /// The minimum interval between two certificates that this node issues to one member, because each
 /// costs an audit record.
-const RENEWAL_INTERVAL_MIN: Duration = Duration::from_secs(60);
+const RENEWAL_INTERVAL_MIN: Duration = Duration::from_mins(1);
 
 /// Limits how often this node renews each member's certificate, by remembering when it last did.
 #[derive(Default)]

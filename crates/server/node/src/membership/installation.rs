@@ -25,11 +25,11 @@ use crate::{
 const INSPECTION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A node counts as monitored for this long after its metrics were read.
-const SCRAPE_AGE_MAX: Duration = Duration::from_secs(3600);
+const SCRAPE_AGE_MAX: Duration = Duration::from_hours(1);
 
 /// A restarted node counts as monitored for this long without a scrape. Only a new node gets the
 /// full `SCRAPE_AGE_MAX` for its first one.
-const SCRAPE_GRACE_AFTER_RESTART: Duration = Duration::from_secs(300);
+const SCRAPE_GRACE_AFTER_RESTART: Duration = Duration::from_mins(5);
 
 /// How often the shared address is looked up.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(10);

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use strongroom_wire::v1::ClusterEvent;
 
 /// The period over which a node counts recent leader elections.
-const MINUTE: Duration = Duration::from_secs(60);
+const MINUTE: Duration = Duration::from_mins(1);
 /// How many recent changes of leader, quorum and members a node remembers for `status`.
 const CLUSTER_EVENTS_MAX: usize = 20;
 

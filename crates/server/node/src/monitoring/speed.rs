@@ -32,7 +32,7 @@ const SYNCS_KEPT: usize = 9;
 /// The minimum number of sync samples from which a node judges its disk's speed.
 const SYNCS_MIN: usize = 3;
 /// How long a sample of the Raft log's sync time counts as recent.
-const SYNC_SAMPLE_AGE_MAX: Duration = Duration::from_secs(60);
+const SYNC_SAMPLE_AGE_MAX: Duration = Duration::from_mins(1);
 
 /// Measured durations, each with the time at which it ended, the oldest first.
 #[derive(Default)]

@@ -18,7 +18,7 @@ use strongroom_store_proto::store::PlainName;
 use crate::{clock::WallClock, fatal::FatalExit};
 
 /// The minimum interval between two recorded uses of the same certificate.
-const RECORD_INTERVAL: Duration = Duration::from_secs(3600);
+const RECORD_INTERVAL: Duration = Duration::from_hours(1);
 
 /// Tracks which callers' certificates are revoked, and which were presented to this node. It works
 /// on a sealed node too.

@@ -57,7 +57,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 const INDIVIDUAL_REFUSALS_MAX: u32 = 16;
 /// The period in which at most [`INDIVIDUAL_REFUSALS_MAX`] refusals of one kind are recorded
 /// individually.
-const REFUSAL_WINDOW: Duration = Duration::from_secs(60);
+const REFUSAL_WINDOW: Duration = Duration::from_mins(1);
 /// How often to check for windows that have ended.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 

@@ -29,7 +29,7 @@ use crate::{
 };
 
 /// How long shares can be entered after the ceremony has begun.
-const CEREMONY_LIFETIME: Duration = Duration::from_secs(3600);
+const CEREMONY_LIFETIME: Duration = Duration::from_hours(1);
 
 /// The emergency access ceremonies that are waiting for shares on this node. Sealing the node
 /// discards them.

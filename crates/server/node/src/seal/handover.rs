@@ -36,7 +36,7 @@ use crate::{
 };
 
 /// How long shares can be entered after the ceremony has begun.
-const CEREMONY_LIFETIME: Duration = Duration::from_secs(3600);
+const CEREMONY_LIFETIME: Duration = Duration::from_hours(1);
 /// The maximum length of a maintenance window.
 const WINDOW_SECONDS_MAX: u64 = 86_400;
 /// The number of key restores that can wait for shares on one node.

@@ -35,7 +35,7 @@ use crate::{
 /// The number of keys that one ceremony can restore.
 const SET_SIZE_MAX: u32 = 500;
 /// How long the keys of a set are kept if its ceremony does not begin.
-const UNFINISHED_SET_LIFETIME: Duration = Duration::from_secs(3600);
+const UNFINISHED_SET_LIFETIME: Duration = Duration::from_hours(1);
 /// The number of sentences at the end of each key's description that are about its backup.
 const SENTENCES_ABOUT_SOURCE: usize = 2;
 

@@ -37,9 +37,9 @@ pub use self::in_force::{prepare_root_key_transfer, receive_root_key};
 use self::receivers::RekeyReceivers;
 
 /// How long shares can be entered in each stage.
-const STAGE_LIFETIME: Duration = Duration::from_secs(86_400);
+const STAGE_LIFETIME: Duration = Duration::from_hours(24);
 /// How often to check whether a stage has expired.
-const POLL_INTERVAL: Duration = Duration::from_secs(600);
+const POLL_INTERVAL: Duration = Duration::from_mins(10);
 
 /// The rekey in progress on this node, if any. Sealing the node discards it.
 #[derive(Default)]

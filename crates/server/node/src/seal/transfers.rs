@@ -11,7 +11,7 @@ use strongroom_base::RequestId;
 use strongroom_crypto::TransferKey;
 
 /// How long a transfer key can be used.
-const KEY_LIFETIME: Duration = Duration::from_secs(60);
+const KEY_LIFETIME: Duration = Duration::from_mins(1);
 /// The maximum number of transfer keys at a time. A new one replaces the oldest.
 const KEYS_MAX: usize = 64;
 

@@ -30,7 +30,7 @@ use crate::{
 };
 
 /// Interval between tests of the unsealers.
-const TEST_INTERVAL: Duration = Duration::from_secs(60);
+const TEST_INTERVAL: Duration = Duration::from_mins(1);
 /// Interval between checks whether the cluster's list of unsealers has changed.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 

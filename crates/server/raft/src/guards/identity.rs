@@ -353,7 +353,7 @@ fn parse_metadata_entry<T: std::str::FromStr>(
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
+    use std::{assert_matches, collections::BTreeMap};
 
     use strongroom_net::{CertificateRole, PeerIdentity};
     use strongroom_store_proto::store;
@@ -417,12 +417,12 @@ mod tests {
         let mut foreign = identity(2, 12);
         foreign.cluster = ClusterId::from_bytes([9; 16]);
         let refusal = guard().check(Some(&connection(2)), &call(&foreign, Some(11)));
-        assert!(matches!(refusal, Err(PeerRefusal::OtherCluster { .. })), "{refusal:?}");
+        assert_matches!(refusal, Err(PeerRefusal::OtherCluster { .. }));
 
         let mut info = connection(2);
         info.identity = Some(Arc::new(PeerIdentity::node(foreign.cluster, node(2))));
         let refusal = guard().check(Some(&info), &call(&identity(2, 12), Some(11)));
-        assert!(matches!(refusal, Err(PeerRefusal::OtherCluster { .. })), "{refusal:?}");
+        assert_matches!(refusal, Err(PeerRefusal::OtherCluster { .. }));
     }
 
     #[test]
@@ -434,9 +434,9 @@ mod tests {
     #[test]
     fn a_node_that_lost_its_directory_is_refused_and_refuses() {
         let refusal = guard().check(Some(&connection(2)), &call(&identity(2, 99), Some(11)));
-        assert!(matches!(refusal, Err(PeerRefusal::OtherDirectory { .. })), "{refusal:?}");
+        assert_matches!(refusal, Err(PeerRefusal::OtherDirectory { .. }));
         let refusal = guard().check(Some(&connection(2)), &call(&identity(2, 12), Some(10)));
-        assert!(matches!(refusal, Err(PeerRefusal::NotThisDirectory { .. })), "{refusal:?}");
+        assert_matches!(refusal, Err(PeerRefusal::NotThisDirectory { .. }));
     }
 
     #[test]

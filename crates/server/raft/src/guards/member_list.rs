@@ -301,7 +301,7 @@ mod tests {
         let lists = MemberListTracker::new(Signed);
         let is_known = || lists.newest().is_some();
         assert!(!lists.wait_until(Duration::from_millis(1), is_known).await);
-        let waiting = lists.wait_until(Duration::from_secs(60), is_known);
+        let waiting = lists.wait_until(Duration::from_mins(1), is_known);
         let learning = async { lists.adopt_if_newer(&record(1, 1)) };
         assert!(tokio::join!(waiting, learning).0);
     }

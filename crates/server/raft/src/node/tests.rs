@@ -1,6 +1,6 @@
 //! A node whose Raft ends in a way that it can't report.
 
-use std::{path::Path, time::SystemTime};
+use std::{assert_matches, path::Path, time::SystemTime};
 
 use strongroom_base::ClusterId;
 use strongroom_net::{CertStore, DevelopmentCa, HostNames, TlsPaths, ValidityPeriod};
@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// On a healthy machine, no step of these tests takes longer.
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 
 struct Nobody;
 
@@ -62,7 +62,7 @@ async fn a_core_that_panics_is_a_reason_to_end_the_process() {
     let planted: fn() = || panic!("planted");
     node.0.raft.with_raft_state(move |_| planted()).await.unwrap_err();
     let reason = tokio::time::timeout(PATIENCE, reasons.recv()).await.unwrap();
-    assert!(matches!(reason, Some(FatalReason::Stopped { .. })), "{reason:?}");
+    assert_matches!(reason, Some(FatalReason::Stopped { .. }));
     node.shutdown().await;
 }
 

@@ -225,6 +225,8 @@ impl<G: ApplyGate> StateWorker<G> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use openraft::{EntryPayload, vote::RaftLeaderId as _};
     use strongroom_base::{ClusterId, NodeId};
     use strongroom_state::AppliedEffects;
@@ -298,10 +300,7 @@ mod tests {
         let other_members = SnapshotMeta { last_membership, ..meta.clone() };
         for described in [other_entry, other_members] {
             let refused = thread.install(described, snapshot.clone()).await;
-            assert!(
-                matches!(refused, Err(StateError::Snapshot(SnapshotError::Mismatch))),
-                "{refused:?}"
-            );
+            assert_matches!(refused, Err(StateError::Snapshot(SnapshotError::Mismatch)));
             assert_eq!(state.applied_index(), Some(LogIndex(6)));
         }
         thread.apply(items(7..=7)).await.unwrap();

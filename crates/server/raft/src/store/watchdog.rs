@@ -181,7 +181,7 @@ mod tests {
 
     const MAX: Duration = Duration::from_secs(3);
     /// On a healthy machine, no step of these tests takes longer.
-    const PATIENCE: Duration = Duration::from_secs(60);
+    const PATIENCE: Duration = Duration::from_mins(1);
 
     fn seconds(seconds: u64) -> Duration {
         Duration::from_secs(seconds)

@@ -25,9 +25,9 @@ use crate::{
 /// How long the peer may take to accept a chunk. This is generous because the peer syncs a whole
 /// file, usually 64 MiB, after its last chunk, and a timeout on a slow disk would restart the whole
 /// transfer. An absent peer is detected through its connection instead.
-const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
+const CHUNK_TIMEOUT: Duration = Duration::from_mins(1);
 /// How long the peer may take to verify and install a snapshot that it has received.
-const INSTALL_TIMEOUT: Duration = Duration::from_secs(120);
+const INSTALL_TIMEOUT: Duration = Duration::from_mins(2);
 /// Number of chunks that are read ahead of the connection.
 const CHUNKS_AHEAD: usize = 2;
 

@@ -49,7 +49,7 @@ use home::DevDirectory;
 use ports::DevPorts;
 
 /// Time limit for the development node to listen, elect itself and unseal.
-const START_TIMEOUT: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_mins(1);
 /// Interval between checks while waiting for the node.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 

@@ -336,6 +336,8 @@ pub(super) fn add_purge(batch: &mut WriteBatch, index: u64, last_purged: &[u8]) 
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -378,7 +380,7 @@ mod tests {
         add_purge(&mut batch, 1, b"");
         database.write(batch).unwrap();
         let error = database.rewrite(soon).unwrap_err();
-        assert!(matches!(&error, StorageError::NotRemoved { file } if file.exists()), "{error}");
+        assert_matches!(&error, StorageError::NotRemoved { file } if file.exists());
         drop(reader);
         database.rewrite(patience).unwrap();
     }

@@ -102,6 +102,8 @@ fn classify_wal_end(bytes: &[u8], synced: u64) -> WalEndState {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::records::tests::append;
 
@@ -145,7 +147,7 @@ mod tests {
             damaged[at] ^= 1;
             for synced in [0, 95, 100] {
                 let judged = classify_wal_end(&damaged, synced);
-                assert!(matches!(judged, WalEndState::Damaged(_)), "{at}, {synced}: {judged:?}");
+                assert_matches!(judged, WalEndState::Damaged(_), "{at}, {synced}");
             }
         }
     }

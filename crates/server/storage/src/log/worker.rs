@@ -28,7 +28,7 @@ use crate::error::{FatalErrorLatch, FileDamage, StorageError};
 const IDLE_SYNC_DELAY: Duration = Duration::from_millis(100);
 
 /// How long a rewrite waits for the old files to be removed. All readers have finished by then.
-const REMOVAL_TIMEOUT: Duration = Duration::from_secs(60);
+const REMOVAL_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The change that the I/O thread must write for one submission.
 pub(super) enum LogWrite {

@@ -1,6 +1,6 @@
 //! Which data directories are refused, and what a directory survives.
 
-use std::{fs, os::unix::fs::PermissionsExt};
+use std::{assert_matches, fs, os::unix::fs::PermissionsExt};
 
 use strongroom_base::{ClusterId, NodeId};
 use strongroom_storage::{CeremonyBacklog, DataDir, DataDirError, FileDamage, StorageError};
@@ -12,7 +12,7 @@ fn a_directory_of_somebody_else_is_refused_and_left_alone() {
     let root = tempfile::tempdir().unwrap();
     fs::write(root.path().join("thesis.txt"), "x").unwrap();
     let error = open(root.path()).err().unwrap();
-    assert!(matches!(error, DataDirError::NotADataDirectory { .. }), "{error}");
+    assert_matches!(error, DataDirError::NotADataDirectory { .. });
     let names: Vec<_> = fs::read_dir(root.path()).unwrap().collect();
     assert_eq!(names.len(), 1);
 }
@@ -24,10 +24,10 @@ fn another_cluster_and_another_node_are_refused_by_name() {
     drop(directory);
     let other = ClusterId::from_random([9; 16]);
     let error = DataDir::open(&path, other, node(), [0; 16]).err().unwrap();
-    assert!(matches!(error, DataDirError::ForeignCluster { .. }), "{error}");
+    assert_matches!(error, DataDirError::ForeignCluster { .. });
     assert!(error.to_string().contains(&other.to_string()));
     let error = DataDir::open(&path, cluster(), NodeId::new(2).unwrap(), [0; 16]).err().unwrap();
-    assert!(matches!(error, DataDirError::ForeignNode { .. }), "{error}");
+    assert_matches!(error, DataDirError::ForeignNode { .. });
     assert!(open(&path).is_ok());
 }
 
@@ -35,10 +35,10 @@ fn another_cluster_and_another_node_are_refused_by_name() {
 fn a_directory_is_open_once_at_a_time_and_as_long_as_a_database_in_it_is() {
     let (_root, directory) = directory();
     let path = directory.path().to_owned();
-    assert!(matches!(open(&path).err().unwrap(), DataDirError::Locked { .. }));
+    assert_matches!(open(&path).err().unwrap(), DataDirError::Locked { .. });
     let log = log(&directory);
     drop(directory);
-    assert!(matches!(open(&path).err().unwrap(), DataDirError::Locked { .. }));
+    assert_matches!(open(&path).err().unwrap(), DataDirError::Locked { .. });
     drop(log);
     assert!(open(&path).is_ok());
 }

@@ -5,6 +5,7 @@
 #![allow(clippy::print_stdout, reason = "tests; the tables are their result")]
 
 use std::{
+    assert_matches,
     collections::BTreeMap,
     fs,
     path::{Path, PathBuf},
@@ -309,7 +310,7 @@ fn a_log_cut_below_what_was_synced_is_refused_at_every_length() {
         let directory = open(&path).unwrap();
         let (hook, _) = recorder();
         let error = RaftLog::open(&directory, LogOptions::default(), hook).err().unwrap();
-        assert!(matches!(error, StorageError::Corrupt { .. }), "{length}: {error}");
+        assert_matches!(error, StorageError::Corrupt { .. }, "{length}");
     }
 }
 
@@ -355,7 +356,7 @@ fn a_state_of_another_cluster_is_refused() {
     copy(&other.join("state/1"), &directory.path().join("state/1"));
     let (hook, _) = recorder();
     let error = StateDb::open(&directory, StateOptions::default(), hook).err().unwrap();
-    assert!(matches!(error, StorageError::ForeignCluster { found, .. } if found == foreign));
+    assert_matches!(error, StorageError::ForeignCluster { found, .. } if found == foreign);
 }
 
 #[test]
@@ -367,5 +368,5 @@ fn an_identity_of_another_format_or_with_a_changed_byte_is_refused() {
     let text = fs::read_to_string(&file).unwrap();
     fs::write(&file, text.replace("\"node\": 1", "\"node\": 2")).unwrap();
     let error = open(&path).err().unwrap();
-    assert!(matches!(error, DataDirError::Storage(StorageError::Corrupt { .. })), "{error}");
+    assert_matches!(error, DataDirError::Storage(StorageError::Corrupt { .. }));
 }

@@ -12,7 +12,7 @@
 //! | `LOG`, `OPTIONS-#`, `IDENTITY` | by RocksDB, which needs none of them | anything |
 
 use std::{
-    fs,
+    assert_matches, fs,
     ops::Range,
     path::{Path, PathBuf},
 };
@@ -194,7 +194,7 @@ fn a_record_that_is_torn_inside_the_zeros_is_cut_off_whichever_sectors_arrive() 
         let mut bytes = synced.clone();
         bytes[lost.clone()].fill(0);
         with(&before, &path, name, &bytes);
-        assert!(matches!(refusal(&path), Some(StorageError::Corrupt { .. })), "{lost:?}");
+        assert_matches!(refusal(&path), Some(StorageError::Corrupt { .. }), "{lost:?}");
     }
 }
 
@@ -272,7 +272,7 @@ fn damage_to_a_record_of_the_log_that_was_synced_is_refused_wherever_it_is() {
             bytes[begin..(begin + SECTOR).min(whole.len())].fill(garbage);
             with(&before, &path, name, &bytes);
             let error = refusal(&path).unwrap_or_else(|| panic!("taken: {garbage} at {begin}"));
-            assert!(matches!(error, StorageError::Corrupt { .. }), "{begin}: {error}");
+            assert_matches!(error, StorageError::Corrupt { .. }, "{begin}");
             let left = fs::read(path.join(name)).unwrap_or_default();
             assert!(left == bytes, "{garbage} at {begin}: evidence was changed: {error}");
         }

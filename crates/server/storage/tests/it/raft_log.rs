@@ -1,6 +1,7 @@
 //! Order, durability and failures of the Raft log.
 
 use std::{
+    assert_matches,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -71,7 +72,7 @@ fn holes_and_repeats_are_refused() {
     append(&log, 5..8, 1);
     for wrong in [entries(9..10, 1), entries(7..9, 1)] {
         let error = wait(|done| log.append(wrong, done)).unwrap_err();
-        assert!(matches!(error, StorageError::NotConsecutive { expected: 8, .. }), "{error}");
+        assert_matches!(error, StorageError::NotConsecutive { expected: 8, .. });
     }
     append(&log, 8..9, 1);
     assert_eq!((log.first_index(), log.last_index()), (Some(5), Some(8)));
@@ -103,7 +104,7 @@ fn the_first_failed_sync_is_told_before_any_completion_and_ends_the_log() {
     assert_eq!(receiver.recv().unwrap(), (true, 1));
     assert!(log.wait_durable(2).is_err());
     let refused = wait(|done| log.save_vote(b"vote".to_vec(), done)).unwrap_err();
-    assert!(matches!(refused, StorageError::Stopped), "{refused}");
+    assert_matches!(refused, StorageError::Stopped);
     assert_eq!(failures.load(Ordering::SeqCst), 2, "a failed write is never tried again");
     assert!(matches!(told.lock()[..], [StorageError::Full { .. }]));
 }
@@ -199,7 +200,7 @@ fn a_hanging_disk_shows_by_the_age_of_what_waits() {
     assert!(log.flush_lag() >= Duration::from_millis(20));
     assert!(!log.close_within(Duration::from_millis(20)));
     gate.open();
-    assert!(log.close_within(Duration::from_secs(60)));
+    assert!(log.close_within(Duration::from_mins(1)));
     assert_eq!(log.stats().queued, 0);
 }
 
@@ -223,7 +224,7 @@ fn more_than_may_wait_is_refused_and_leaves_no_hole() {
         }
         next += 1;
     };
-    assert!(matches!(refused, StorageError::Overloaded { .. }), "{refused}");
+    assert_matches!(refused, StorageError::Overloaded { .. });
     assert!(log.stats().queued_bytes <= 10_000);
     gate.open();
     log.wait_durable(next - 1).unwrap();
@@ -292,7 +293,7 @@ fn a_closed_log_has_written_what_it_took_and_refuses_the_rest() {
     log.close();
     assert_eq!(completed.load(Ordering::SeqCst), 500);
     let refused = wait(|done| log.append(entries(500..501, 1), done)).unwrap_err();
-    assert!(matches!(refused, StorageError::Stopped), "{refused}");
+    assert_matches!(refused, StorageError::Stopped);
 }
 
 #[test]

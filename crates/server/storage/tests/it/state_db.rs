@@ -1,6 +1,6 @@
 //! Batches, flushes, checkpoints and installs of the state database.
 
-use std::{fs, path::Path, thread};
+use std::{assert_matches, fs, path::Path, thread};
 
 use proptest::prelude::*;
 use sha2::{Digest, Sha256};
@@ -228,9 +228,9 @@ fn a_snapshot_of_another_state_than_described_replaces_nothing() {
     let before = fs::read(&current).unwrap();
 
     let refused = receiver.verify(&snapshot, |view| newest(view) != 50);
-    assert!(matches!(refused, Err(SnapshotError::Mismatch)), "{refused:?}");
+    assert_matches!(refused, Err(SnapshotError::Mismatch));
     let refused = receiver.install(&snapshot, |view| newest(view) != 50);
-    assert!(matches!(refused, Err(SnapshotError::Mismatch)), "{refused:?}");
+    assert_matches!(refused, Err(SnapshotError::Mismatch));
     receiver.verify(&snapshot, |view| newest(view) == 50).unwrap();
     assert_eq!(fs::read(&current).unwrap(), before);
     assert_eq!(fs::read_dir(receiver_directory.path().join("state")).unwrap().count(), 2);
@@ -416,7 +416,7 @@ fn a_batch_begun_before_an_install_is_refused() {
     batch.put(StateTable::Rows, b"late", b"x").unwrap();
     state.install(&snapshot, |_| true).unwrap();
     let refused = batch.commit(LogIndex(6)).unwrap_err();
-    assert!(matches!(refused, StorageError::Superseded), "{refused}");
+    assert_matches!(refused, StorageError::Superseded);
     assert_eq!(newest(&state.latest()), 5);
     assert!(told.lock().is_empty());
 }

@@ -14,7 +14,7 @@ impl Cluster {
     ///
     /// Fails if cluster time does not follow within a minute.
     pub async fn accept_time(&self) -> anyhow::Result<()> {
-        wait::until("the time is accepted", Duration::from_secs(60), || async {
+        wait::until("the time is accepted", Duration::from_mins(1), || async {
             let node = self.running().into_iter().next().context("no node runs")?;
             let clock =
                 jiff::Timestamp::from_millisecond(node.status().await?.clock_ms.try_into()?)?;

@@ -16,7 +16,7 @@ use crate::{
 
 /// The ids of the nodes of every fixture.
 const NODES: [u64; 3] = [1, 2, 3];
-const UPGRADE_TIMEOUT: Duration = Duration::from_secs(60);
+const UPGRADE_TIMEOUT: Duration = Duration::from_mins(1);
 
 impl ClusterBuilder {
     /// Like [`ClusterBuilder::serving`], but the cluster has the data of an earlier release, and

@@ -25,7 +25,7 @@ async fn with_new_server(folder: &Path, name: &str, arguments: &str) -> Vec<u8> 
     ));
     dev.stdout(std::process::Stdio::null());
     let _server = serve(dev, listen).await;
-    let is_ready = wait::until("it is ready", std::time::Duration::from_secs(60), || async {
+    let is_ready = wait::until("it is ready", std::time::Duration::from_mins(1), || async {
         anyhow::ensure!(
             strongroom(&format!("health --monitor {monitor}")).output()?.status.success()
         );

@@ -13,7 +13,7 @@ use strongroom_testkit::{Cluster, ClusterBuilder, TestTenant, evidence, fixture:
 use strongroom_wire::v1::Event;
 use tempfile::TempDir;
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const PATIENCE: Duration = Duration::from_mins(2);
 /// In each encryption context.
 const CANARY: &str = "CONTEXT-CANARY-";
 

@@ -20,7 +20,7 @@ use tonic::{Code, Status};
 
 use crate::{disk::Disk, long_tampering::disk_tampering::forged_command};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const PATIENCE: Duration = Duration::from_mins(2);
 /// Bytes in one call.
 const PIECE: usize = 100_000;
 

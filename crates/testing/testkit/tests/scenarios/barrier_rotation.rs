@@ -11,7 +11,7 @@ use strongroom_wire::v1::{
 };
 use tokio::task::JoinSet;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 
 async fn epochs(cluster: &Cluster) -> ListEpochsResponse {
     let administrator = cluster.administrator(cluster.node(2));

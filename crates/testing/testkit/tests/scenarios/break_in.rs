@@ -28,7 +28,7 @@ use strongroom_wire::v1::{DecryptBatchRequest, DecryptRequest};
 use crate::{in_process::in_process, web_identities::Key};
 
 const PROVIDER: &str = "id.example.com";
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 
 type Site = crate::site::Site<Props>;
 

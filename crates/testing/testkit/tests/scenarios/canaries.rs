@@ -24,7 +24,7 @@ use strongroom_wire::v1::{
 use self::places::Place;
 use crate::disk::Disk;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 const CONTEXT: [(&str, &str); 1] = [("canary context key", "canary context value")];
 
 fn show(found: &[CanaryFinding]) -> String {

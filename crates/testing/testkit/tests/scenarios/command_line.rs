@@ -26,7 +26,7 @@ use site::{Background, Workspace};
 use strongroom_testkit::{acquire_cluster_slot, wait};
 use uses::Keys;
 
-const START: Duration = Duration::from_secs(60);
+const START: Duration = Duration::from_mins(1);
 /// Files that `init` and `token create` leave.
 const ADMINISTRATOR: &str = "ceremony/administrator-token.txt";
 const ORDERS: &str = "orders.token";

@@ -33,7 +33,7 @@ use strongroom_testkit::{
 };
 use tempfile::TempDir;
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const PATIENCE: Duration = Duration::from_mins(2);
 const BOTH_OPTIONS: &str = "--continuous --hold-new-material";
 /// The fixture of the last release without continuous backup.
 const EARLIER_RELEASE: &str = "0.9.0+13";

@@ -13,7 +13,7 @@ use tokio::{
     process::{Child, Command},
 };
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const PATIENCE: Duration = Duration::from_mins(2);
 const SEED: &str = r#"
 [keys.orders]
 [keys.untouched]

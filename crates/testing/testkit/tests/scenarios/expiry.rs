@@ -15,7 +15,7 @@ use crate::in_process::TestClock;
 
 const HOUR: u64 = 3600;
 const DAY: u64 = 24 * HOUR;
-const PATIENCE: Duration = Duration::from_secs(120);
+const PATIENCE: Duration = Duration::from_mins(2);
 
 type Site = crate::site::Site<TestClock>;
 

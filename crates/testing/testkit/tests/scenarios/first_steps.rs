@@ -47,7 +47,7 @@ impl<'a> Terminal<'a> {
         let mut exports = String::new();
         while !exports.contains("Ctrl-C") {
             let line =
-                tokio::time::timeout(Duration::from_secs(120), printed.read_line(&mut exports));
+                tokio::time::timeout(Duration::from_mins(2), printed.read_line(&mut exports));
             if line.await.unwrap().unwrap() == 0 {
                 return Err(fs::read_to_string(log).unwrap());
             }

@@ -12,7 +12,7 @@ use strongroom_testkit::{
 
 use crate::backups::{backup, restore};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const PATIENCE: Duration = Duration::from_mins(2);
 /// Ten years, in steps of two months.
 const STEPS: i64 = 60;
 const STEP_SECONDS: i64 = 61 * 86_400;

@@ -15,7 +15,7 @@ use strongroom_wire::v1::{
 };
 use tonic::Status;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 const DAY_SECONDS: i64 = 86_400;
 const WRAPPING: [KeySpec; 3] = [KeySpec::Rsa2048, KeySpec::Rsa3072, KeySpec::Rsa4096];
 

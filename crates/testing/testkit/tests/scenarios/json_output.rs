@@ -94,7 +94,7 @@ mod extended {
         script.run("keys and access", &cluster, &token).await;
         other_servers(&mut script, &cluster, &token).await;
         script.run("operations", &cluster, &token).await;
-        cluster.node(1).stop(Duration::from_secs(60)).await.unwrap();
+        cluster.node(1).stop(Duration::from_mins(1)).await.unwrap();
 
         let empty =
             Cluster::builder("json-restored").nodes(1).succeeding(&cluster).start().await.unwrap();

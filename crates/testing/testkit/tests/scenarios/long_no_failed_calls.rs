@@ -18,7 +18,7 @@ use strongroom_client::{
 use strongroom_testkit::{Cluster, FrontProcess, Node, TestTenant, rounds::rounds, wait};
 
 const CALLERS: usize = 16;
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 /// Duration of a node's pause: longer than an election takes.
 const PAUSE: Duration = Duration::from_secs(3);
 /// A use of a key that takes longer was held up.

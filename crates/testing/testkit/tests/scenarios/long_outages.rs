@@ -9,7 +9,7 @@ use std::{path::Path, time::Duration};
 
 use strongroom_testkit::{Cluster, ClusterBuilder, FaultyVolume, Node, skip, wait};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 const SLOW_SYNC: Duration = Duration::from_millis(500);
 
 /// The disks of three nodes; `None` if they can't be mounted here.

@@ -20,7 +20,7 @@ use strongroom_wire::v1::{
 };
 use tonic::Status;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 const ALIAS: &str = "alias/shop/orders";
 /// Uses that begin after an acknowledgement, on each node.
 const USES_AFTER: usize = 5;

@@ -21,7 +21,7 @@ use strongroom_testkit::{
     create_access_key, fixture::CliRunner,
 };
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 /// In every content, also in that of the programs.
 const CANARY: &str = "PLAINTEXT-CANARY";
 

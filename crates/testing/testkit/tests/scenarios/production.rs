@@ -7,7 +7,7 @@ use std::{fs, time::Duration};
 use serde_json::Value;
 use strongroom_testkit::{Cluster, fixture::CliRunner, wait};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 
 fn report(shell: &CliRunner<'_>) -> Value {
     let output = shell.command(&["doctor", "--output", "json"]).unwrap().output().unwrap();

@@ -26,7 +26,7 @@ pub(crate) fn block(page: &str, start: &str) -> String {
 pub(crate) async fn serve(command: Command, address: SocketAddr) -> tokio::process::Child {
     let mut command = tokio::process::Command::from(command);
     let server = command.stdin(Stdio::null()).kill_on_drop(true).spawn().unwrap();
-    let listens = wait::until("the server listens", Duration::from_secs(60), || async {
+    let listens = wait::until("the server listens", Duration::from_mins(1), || async {
         Ok(tokio::net::TcpStream::connect(address).await?)
     });
     listens.await.unwrap();

@@ -25,7 +25,7 @@ use crate::site::Site;
 
 const LIMIT: &str = "DENIAL_LIMIT";
 const MISSING_KEY: &str = "0b0cd1f0-6f0c-4d36-9a9b-3f6f3c1d2e4f";
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 
 fn operation_filter(operation: &str) -> EventFilter {
     EventFilter { operations: vec![operation.to_owned()], ..EventFilter::default() }

@@ -15,7 +15,7 @@ use strongroom_wire::v1::{
 };
 use tonic::{Code, Status};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 
 /// Every kind of key operation, and the other calls that need an unsealed node.
 async fn refusals(caller: &Caller, key_id: &str, blob: &[u8]) -> Vec<(&'static str, Status)> {

@@ -157,7 +157,7 @@ fn campaign([term, id]: [u64; 2], last: Position) -> RaftRequest {
 /// sealed, and record steps of the ceremony while the thief begins.
 async fn lead_falsely(cluster: &Cluster, robbed: &Node, command: &[u8]) -> anyhow::Result<()> {
     let first = AtomicBool::new(true);
-    wait::until("the thief leads", Duration::from_secs(60), || async {
+    wait::until("the thief leads", Duration::from_mins(1), || async {
         cluster.leader().await?;
         cluster.wait_caught_up().await?;
         let raft = cluster.running()[0].status().await?.raft;
@@ -276,7 +276,7 @@ mod extended {
         let (blob, key) = user.data_key(&tenant.key_id, &[]).await.unwrap();
         cluster.wait_caught_up().await.unwrap();
         for node in cluster.nodes() {
-            node.stop(Duration::from_secs(60)).await.unwrap();
+            node.stop(Duration::from_mins(1)).await.unwrap();
         }
         let robbed = cluster.node(3);
         let revision = Disk::open(robbed, cluster.pki())

@@ -22,7 +22,7 @@ fn create_key(shell: &CliRunner<'_>, flags: &str) -> String {
         .to_owned()
 }
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 const ACCOUNT: &str = "arn:aws:iam::000000000000";
 
 #[tokio::test(flavor = "multi_thread")]

@@ -17,7 +17,7 @@ use strongroom_testkit::{
 use strongroom_wire::v1::{Event, EventFilter, SealStatusRequest, SealStatusResponse};
 use tempfile::TempDir;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 const NODES: [u64; 3] = [1, 2, 3];
 
 type Site = crate::site::Site<Props>;

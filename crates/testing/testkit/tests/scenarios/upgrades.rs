@@ -7,7 +7,7 @@ use strongroom_testkit::{Cluster, Node, fixture::CliRunner, server_binary, skip,
 
 use crate::long_no_failed_calls::Callers;
 
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const PATIENCE: Duration = Duration::from_mins(1);
 
 /// Returns the program of the previous release, which `cargo xtask test upgrade` builds.
 pub(crate) fn earlier_program() -> Option<PathBuf> {

@@ -22,7 +22,7 @@ use crate::{ceremony::ShareSubmission, stand::TestBench};
 /// How many entries a node acknowledges after its directory was copied or damaged.
 const NEWER: u64 = 20;
 /// Time limit for that, while callers work.
-const PROGRESS: Duration = Duration::from_secs(60);
+const PROGRESS: Duration = Duration::from_mins(1);
 /// A node with an older copy of its directory must end within this time.
 const FOUND_OUT: Duration = Duration::from_secs(45);
 /// Interval between two checks of it.

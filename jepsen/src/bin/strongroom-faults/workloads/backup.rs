@@ -26,11 +26,11 @@ use crate::{
 /// Pause between two backups, in milliseconds.
 const CREATE_MS: RangeInclusive<u64> = 3_000..=9_000;
 /// Deadline for a whole backup or restore.
-const WHOLE: Duration = Duration::from_secs(60);
+const WHOLE: Duration = Duration::from_mins(1);
 /// Pause between two attempts, in milliseconds.
 const AGAIN_MS: RangeInclusive<u64> = 100..=300;
 /// How long a call to the restored cluster is retried.
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 /// Simultaneous calls to each restored node.
 const TOGETHER: usize = 8;
 /// The nodes of the restored cluster have higher ids in the history than those of the run.

@@ -26,7 +26,7 @@ const ANNOUNCED_DAYS: u32 = PASSED_DAYS + 1;
 /// deletion that is an hour late is announced again.
 const BEYOND_SECONDS: i64 = 600;
 /// After each step, everything that is due is done within this time.
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 
 /// A key of the deletion workload, and whether its deletion is known to be scheduled.
 #[derive(Clone)]

@@ -17,7 +17,7 @@ const STEPS: usize = 24;
 /// Material that expires does so after at most this many seconds.
 const LASTS_SECONDS: u64 = 5;
 /// Time limit for importing all materials again at the end.
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 
 /// A key whose material was imported at least once.
 #[derive(Clone)]

@@ -23,7 +23,7 @@ const CHANGE_MS: RangeInclusive<u64> = 2_000..=6_000;
 /// Pause between two attempts of a step, in milliseconds.
 const AGAIN_MS: RangeInclusive<u64> = 200..=400;
 /// When all faults are healed, each step of a change succeeds within this time.
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 /// The deadline of a request to one member.
 const ANSWERS: Duration = Duration::from_secs(2);
 /// The number of key operations that are tried on a node that has left.

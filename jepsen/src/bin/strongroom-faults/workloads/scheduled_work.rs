@@ -29,7 +29,7 @@ const ROTATE_MS: RangeInclusive<u64> = 4_000..=8_000;
 /// How many leaders are killed while they rotate keys that are due.
 const KILLS: usize = 3;
 /// After that, everything that is due is done within this time.
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 /// Time in which a finished task could be repeated. The leader checks every two seconds.
 const AGAIN: Duration = Duration::from_secs(5);
 

@@ -12,7 +12,7 @@ use strongroom_restore_plan::Replayer;
 use crate::{connect::CommandSession, progress::with_spinner};
 
 /// The timeout of one restore request. It is long because the last request forms the cluster.
-const RESTORE_TIMEOUT: Duration = Duration::from_secs(60);
+const RESTORE_TIMEOUT: Duration = Duration::from_mins(1);
 /// How long requests to an unresponsive node are retried, unless `--timeout` is longer.
 const RETRY_PERIOD: Duration = Duration::from_secs(30);
 /// The pause before a failed request of a restore's upload is sent again.

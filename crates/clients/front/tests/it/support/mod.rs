@@ -32,7 +32,7 @@ use strongroom_net::{CertStore, DevelopmentCa, HostNames, IssuedFiles, TlsPaths,
 use tempfile::TempDir;
 
 /// Longer than anything here takes; a test that waits this long has failed.
-pub(crate) const LONG: Duration = Duration::from_secs(60);
+pub(crate) const LONG: Duration = Duration::from_mins(1);
 
 /// The CA of one cluster.
 pub(crate) struct Pki {

@@ -18,10 +18,10 @@ const FLAW_DURATION_MIN: Duration = Duration::from_secs(5);
 const SPEEDUP_FACTOR_MIN: u32 = 4;
 /// The cooldown after a node's first handover for unfitness. Each further cooldown is four times as
 /// long.
-const FIRST_COOLDOWN: Duration = Duration::from_secs(60);
+const FIRST_COOLDOWN: Duration = Duration::from_mins(1);
 /// The longest cooldown. After this long without a cooldown, a node starts again with the first
 /// one.
-const LONGEST_COOLDOWN: Duration = Duration::from_secs(86_400);
+const LONGEST_COOLDOWN: Duration = Duration::from_hours(24);
 
 /// Collects the measurements that this node reports to the other members, from which they judge its
 /// fitness to lead.

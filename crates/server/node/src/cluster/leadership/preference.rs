@@ -20,7 +20,7 @@ const READY_DURATION_MIN: Duration = Duration::from_secs(10);
 const LAG_MAX: Duration = Duration::from_secs(2);
 /// How long to wait after a failed handover before trying again, because each attempt delays
 /// requests.
-const RETRY_DELAY: Duration = Duration::from_secs(300);
+const RETRY_DELAY: Duration = Duration::from_mins(5);
 
 /// Tracks, on the leader, which preferred members are ready to take over.
 #[derive(Default)]

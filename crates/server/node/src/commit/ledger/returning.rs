@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     const COMMIT: Duration = Duration::from_millis(4);
-    const LIFE: Duration = Duration::from_secs(60);
+    const LIFE: Duration = Duration::from_mins(1);
 
     /// Runs a ledger without a clock. Calls arrive at the times `first`. If `again` gives a time for
     /// the position of a call in its batch, its caller comes back that long after the answer. Returns

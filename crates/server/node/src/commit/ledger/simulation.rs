@@ -197,7 +197,7 @@ fn attempt(number: u64, guard: store::Guard) -> CommitAttempt {
     let record = store::AuditRecord { leaf: leaf.encode().unwrap(), body: Vec::new() };
     let transaction =
         store::Transaction { reads: vec![0], records: vec![record], ..Default::default() };
-    let deadline = Instant::now() + Duration::from_secs(3600);
+    let deadline = Instant::now() + Duration::from_hours(1);
     CommitAttempt { transaction, guards: vec![guard], deadline }
 }
 

@@ -149,9 +149,9 @@ mod tests {
             seen.observe(own, &[member(1, None), member(2, of_two)], longest)
         };
         assert_eq!(dead(&mut seen, heard, Duration::ZERO), None);
-        assert_eq!(dead(&mut seen, silent, Duration::from_secs(60)), None);
+        assert_eq!(dead(&mut seen, silent, Duration::from_mins(1)), None);
         assert_eq!(dead(&mut seen, None, Duration::ZERO), NodeId::new(2).ok());
         assert_eq!(dead(&mut seen, heard, Duration::ZERO), None);
-        assert_eq!(dead(&mut seen, silent, Duration::from_secs(60)), None, "it began anew");
+        assert_eq!(dead(&mut seen, silent, Duration::from_mins(1)), None, "it began anew");
     }
 }

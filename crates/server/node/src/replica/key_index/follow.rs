@@ -28,7 +28,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(5);
 const SAVE_PAUSE_MIN: Duration = Duration::from_secs(10);
 /// The longest interval between two saves. Saving may take a fiftieth of the time, but a disk that
 /// stalls once must not postpone it for long.
-const SAVE_PAUSE_MAX: Duration = Duration::from_secs(60);
+const SAVE_PAUSE_MAX: Duration = Duration::from_mins(1);
 
 /// Keeps the key index up to date, and saves it, whenever the node is unsealed.
 pub async fn run(core: Arc<NodeCore>) {

@@ -1,4 +1,4 @@
-use std::time::Instant;
+use std::{assert_matches, time::Instant};
 
 use strongroom_barrier::{self as barrier, InitRequest, Initialised, Nonces};
 use strongroom_base::{ClusterId, HistoryId, SealEpoch};
@@ -124,7 +124,7 @@ fn shares_of_a_replaced_seal_are_wiped_and_nobody_brings_it_back() {
     lifecycle.submit_share(&new.config, &text(&new.shares[0]), UnixMillis(1)).unwrap();
     // From a caller that read the old configuration just before.
     let late = lifecycle.submit_share(&old.config, &text(&old.shares[1]), UnixMillis(1)).err();
-    assert!(matches!(late, Some(ShareRefusal::OldEpoch { .. })), "{late:?}");
+    assert_matches!(late, Some(ShareRefusal::OldEpoch { .. }));
     assert_eq!(lifecycle.entered_share_count(), 1);
 }
 
@@ -166,7 +166,7 @@ fn long_work_is_of_use_until_its_deadline_and_while_its_secrets_rule() {
     let lifecycle = verifying(&init(1));
     let generation = lifecycle.secrets().unwrap().generation;
     assert!(lifecycle.finish_verifying(generation, || true));
-    let late = Instant::now() + Duration::from_secs(60);
+    let late = Instant::now() + Duration::from_mins(1);
     assert!(WorkDeadline::new(&lifecycle, generation, Instant::now()).has_expired());
     let patience = WorkDeadline::new(&lifecycle, generation, late);
     assert!(!patience.has_expired());

@@ -1,4 +1,4 @@
-use std::sync::Arc;
+use std::{assert_matches, sync::Arc};
 
 use tempfile::TempDir;
 
@@ -48,7 +48,7 @@ fn a_missing_entry_is_told_and_nothing_after_it_is_read() {
         shared.database.write(batch).unwrap();
         let error = shared.read(4, 20, bytes_max).unwrap_err();
         let hole = FileDamage::Hole { index: 5 };
-        assert!(matches!(&error, StorageError::Corrupt { damage, .. } if *damage == hole));
+        assert_matches!(&error, StorageError::Corrupt { damage, .. } if *damage == hole);
         assert_eq!(told.lock().len(), 1);
     }
 }

@@ -17,7 +17,7 @@ use crate::{
     Arguments, application::DemoApplication, program::DemoCommandLine, story::DemoPrinter,
 };
 
-const RECOVERY: Duration = Duration::from_secs(60);
+const RECOVERY: Duration = Duration::from_mins(1);
 
 /// The paths of the files that the demo writes.
 struct DemoPaths {

@@ -1,6 +1,6 @@
 //! The AWS SDK for Rust.
 
-use std::{fs, time::Duration};
+use std::{assert_matches, fs, time::Duration};
 
 use aws_sdk_kms::{
     Client,
@@ -56,7 +56,7 @@ pub(super) async fn works(site: &Site) {
 
     kms.disable_key().key_id(&key.key_id).send().await.unwrap();
     let refused = decrypt().send().await.unwrap_err().into_service_error();
-    assert!(matches!(refused, DecryptError::DisabledException(_)), "{refused:?}");
+    assert_matches!(refused, DecryptError::DisabledException(_));
     let garbage = kms.decrypt().ciphertext_blob(Blob::new("garbage")).send().await;
     let refused = garbage.unwrap_err().into_service_error();
     assert!(refused.is_invalid_ciphertext_exception(), "{refused:?}");

@@ -13,7 +13,7 @@ use tokio::io::AsyncWriteExt as _;
 use super::site::Workspace;
 
 /// Time limit of a call; `unseal` and `init` themselves wait up to half of it.
-const LIMIT: Duration = Duration::from_secs(60);
+const LIMIT: Duration = Duration::from_mins(1);
 
 /// A call of the program, before it is made.
 pub(super) struct Call<'a> {

@@ -26,7 +26,7 @@ use tempfile::TempDir;
 use super::call::{Call, field};
 
 /// Time limit for the cluster to reach a state by itself.
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 /// A clean shutdown: `limits.shutdown_ms` of the configuration and some more.
 const SHUTDOWN: Duration = Duration::from_secs(20);
 

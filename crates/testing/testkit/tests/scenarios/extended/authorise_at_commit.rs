@@ -15,7 +15,7 @@ use strongroom_testkit::{
 use strongroom_wire::v1::{Event, Role};
 use tokio::task::JoinHandle;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 /// Calls that begin after an acknowledgement, on each node.
 const CALLS_AFTER: usize = 5;
 

@@ -10,8 +10,8 @@ use strongroom_net::{DevelopmentCa, HostNames, TlsCredentials, TlsPaths, Validit
 use strongroom_testkit::{Cluster, ExplainFailure as _, TestIdentity, wait};
 use strongroom_wire::v1::SetCertificateAuthorityRequest;
 
-const PATIENCE: Duration = Duration::from_secs(60);
-const DAY: Duration = Duration::from_secs(86_400);
+const PATIENCE: Duration = Duration::from_mins(1);
+const DAY: Duration = Duration::from_hours(24);
 
 /// One asks itself, the other is sealed and has to ask the others.
 #[tokio::test(flavor = "multi_thread")]

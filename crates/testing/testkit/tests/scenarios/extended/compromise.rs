@@ -15,7 +15,7 @@ use strongroom_testkit::{Cluster, ClusterBuilder, TestIdentity, fixture::CliRunn
 
 use crate::site::Site;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 
 /// The trusted machine of the people who recover: a folder, in which they run commands.
 struct Desk(tempfile::TempDir);

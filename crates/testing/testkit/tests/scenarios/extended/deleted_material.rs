@@ -15,7 +15,7 @@ use strongroom_wire::v1::{
 
 use crate::disk::Disk;
 
-const PATIENCE: Duration = Duration::from_secs(180);
+const PATIENCE: Duration = Duration::from_mins(3);
 const DAY_SECONDS: i64 = 86_400;
 /// The table of key materials (crate `model`).
 const MATERIALS: u8 = 2;
@@ -133,7 +133,7 @@ async fn the_sealed_material_of_a_deleted_key_leaves_every_file() {
     let user = cluster.node(2).caller().with_token(&tenant.user);
     user.encrypt(&tenant.key_id, b"behind the deletion", &[]).await.unwrap();
     // Requested on one node; the others do it by themselves.
-    let erased = administrator().with_deadline(Duration::from_secs(60)).cluster();
+    let erased = administrator().with_deadline(Duration::from_mins(1)).cluster();
     let erased = { erased }.erase_deleted(EraseDeletedRequest {}).await;
     let erased = erased.explain("EraseDeleted").unwrap().into_inner().erased_index;
     assert!(erased > 0);

@@ -16,7 +16,7 @@ use self::thief::{Loot, Thief};
 use super::rekey::rekey;
 use crate::{continuous_backup::share_flags, disk::Disk, site::Site};
 
-const PATIENCE: Duration = Duration::from_secs(180);
+const PATIENCE: Duration = Duration::from_mins(3);
 /// The longest lifetime of a session.
 const SESSION_SECONDS: i64 = 36 * 3600;
 

@@ -13,7 +13,7 @@ use strongroom_testkit::{
     Cluster, NetworkNamespaces, Node, fixture::CliRunner, server_binary, skip, skip_without, wait,
 };
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 
 fn text(output: &Output) -> String {
     String::from_utf8_lossy(&[&*output.stdout, &output.stderr].concat()).into_owned()

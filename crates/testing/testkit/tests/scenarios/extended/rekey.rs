@@ -200,7 +200,7 @@ async fn a_rekey_that_breaks_off_changes_nothing_and_a_member_that_missed_it_nee
     let rekey = (&*begun.rekey_id, 3, 2);
     let mut stage = RekeyStage::Proving;
     for share in &begun.new_shares {
-        let entered = wait::until("a new share counts", Duration::from_secs(60), || async {
+        let entered = wait::until("a new share counts", Duration::from_mins(1), || async {
             submit(node, rekey, share).await.explain("a new share")
         });
         stage = entered.await.unwrap().stage();

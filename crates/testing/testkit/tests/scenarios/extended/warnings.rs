@@ -14,8 +14,8 @@ use strongroom_testkit::{
 
 use crate::extended::rekey::rekey;
 
-const PATIENCE: Duration = Duration::from_secs(60);
-const DAY: Duration = Duration::from_secs(86_400);
+const PATIENCE: Duration = Duration::from_mins(1);
+const DAY: Duration = Duration::from_hours(24);
 
 /// With the keys of the test's store, on a machine without CAs.
 fn with_store<'a>(cluster: &'a Cluster, token: &'a str) -> CliRunner<'a> {

@@ -15,7 +15,7 @@ use tonic::Status;
 
 use crate::backups::restore;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 const SECRET: &str = "canary-of-the-store";
 
 fn schedule(store: &FakeObjectStore, prefix: &str, keep: u32) -> BackupSchedule {

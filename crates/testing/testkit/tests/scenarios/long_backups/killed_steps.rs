@@ -19,7 +19,7 @@ use crate::{
     long_membership::membership,
 };
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 
 /// Milliseconds after the beginning of a step.
 const MOMENTS: [u64; 5] = [0, 20, 80, 300, 1000];

@@ -16,7 +16,7 @@ use crate::{
 
 /// A test vector.
 const KEY: (&str, &str) = ("tests", "secret-of-the-tests");
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn backups_go_into_a_bucket_with_object_lock_and_a_self_signed_certificate() {

@@ -20,7 +20,7 @@ use strongroom_testkit::{
 };
 use strongroom_wire::v1::{TakeSnapshotRequest, TransferLeaderRequest};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 const MIB: u64 = 1024 * 1024;
 /// RocksDB writes the records of a log into blocks of this size.
 const LOG_BLOCK_BYTES: usize = 32 * 1024;

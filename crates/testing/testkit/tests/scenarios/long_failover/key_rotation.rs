@@ -16,7 +16,7 @@ use tokio::sync::watch;
 
 const ROTATIONS: usize = 200;
 const CALLERS: usize = 8;
-const PATIENCE: Duration = Duration::from_secs(120);
+const PATIENCE: Duration = Duration::from_mins(2);
 /// Pause after a failure, so that a stopped node isn't called continuously.
 const BACKOFF: Duration = Duration::from_millis(50);
 const PLAINTEXT: &[u8] = b"decrypts for ever";

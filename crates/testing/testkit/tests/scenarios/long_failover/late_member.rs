@@ -7,7 +7,7 @@ use strongroom_wire::v1::TakeSnapshotRequest;
 
 use crate::disk::Disk;
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const PATIENCE: Duration = Duration::from_mins(2);
 
 /// `STRONGROOM_ROUNDS` times 300 results are created while it is absent.
 #[tokio::test(flavor = "multi_thread")]

@@ -7,7 +7,7 @@ use strongroom_testkit::{
 };
 
 const CALLERS: usize = 16;
-const RECOVERY: Duration = Duration::from_secs(60);
+const RECOVERY: Duration = Duration::from_mins(1);
 
 /// Every data key ever returned decrypts, each released result has exactly one audit record, state
 /// hashes are equal, and callers recover; snapshots and purges continue meanwhile.

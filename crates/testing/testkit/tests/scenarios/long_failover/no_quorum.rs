@@ -11,7 +11,7 @@ use strongroom_wire::v1::{DataKeySpec, DecryptRequest, GenerateDataKeyRequest};
 use uuid::Uuid;
 
 const DEADLINE: Duration = Duration::from_secs(3);
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 /// What a call may end with.
 const REASONS: [&str; 2] = ["NO_QUORUM", "OUTCOME_UNKNOWN"];
 

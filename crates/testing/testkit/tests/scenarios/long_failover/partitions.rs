@@ -7,7 +7,7 @@ use strongroom_testkit::{
     evidence, load::LoadGenerator, rounds::rounds, skip, wait,
 };
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_cut_off_releases_nothing_and_the_others_go_on() {

@@ -19,7 +19,7 @@ use tokio::{sync::watch, task::JoinSet};
 
 /// Callers on each node.
 const TOGETHER: usize = 3;
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 /// Pause after a failure, so that a stopped node isn't called continuously.
 const BACKOFF: Duration = Duration::from_millis(20);
 

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use strongroom_testkit::{Cluster, LinkState, fixture::CliRunner, load::LoadGenerator, wait};
 use strongroom_wire::v1::WhoAmIRequest;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 
 fn set_round_trip(cluster: &Cluster, ms: u64) {
     cluster.set_all_links(LinkState::Distant(Duration::from_millis(ms))).unwrap();

@@ -14,7 +14,7 @@ const CALLS: &str = "strongroom_calls_total{code=\"OK\",operation=\"GenerateData
 /// A short delay of the machine counts against a node for a while; then its share is measured
 /// again.
 const LOOKS: usize = 5;
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 const SHARE: &str = "strongroom-leader-share";
 /// Callers at a time.
 const AT_ONCE: usize = 10;

@@ -10,7 +10,7 @@ use strongroom_wire::v1::{AddMemberRequest, ListMembersRequest, Member, RemoveMe
 
 use crate::long_no_failed_calls::Callers;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 
 /// An administrator at the leader. A leader that was just restarted is sealed, and hands over.
 async fn administrator(cluster: &Cluster) -> anyhow::Result<Caller> {

@@ -16,7 +16,7 @@ const ALL: &str = r#"{"Version": "2012-10-17",
 const TELL: &str = r#"{"Version": "2012-10-17", "Statement":
     {"Effect": "Allow", "Action": "kms:SynchronizeMultiRegionKey", "Resource": "*"}}"#;
 /// Longer than a region rests that did not answer.
-const CAUGHT_UP: Duration = Duration::from_secs(60);
+const CAUGHT_UP: Duration = Duration::from_mins(1);
 
 /// How one region reaches the nodes of the other one.
 pub(crate) struct Road {

@@ -22,7 +22,7 @@ use strongroom_wire::v1::{
 use crate::canaries::places;
 use crate::disk::Disk;
 
-const PATIENCE: Duration = Duration::from_secs(180);
+const PATIENCE: Duration = Duration::from_mins(3);
 /// Tables of key materials and of wrapping keys (crate `model`).
 const SECRET_TABLES: [u8; 2] = [2, 22];
 /// Each with its usage.

@@ -9,7 +9,7 @@ use strongroom_wire::v1::{
     CreateKeyRequest, KeyFilter, KeyState, ListKeysRequest, Tag, TagFilter, TagResourceRequest,
 };
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const PATIENCE: Duration = Duration::from_mins(2);
 /// More than one page of a search may decrypt.
 const KEYS: usize = limits::KEYS_SCAN_MAX + 4000;
 const TAG: &str = "a-name-that-no-file-shows";

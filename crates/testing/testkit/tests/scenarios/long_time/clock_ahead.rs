@@ -6,7 +6,7 @@ use std::time::Duration;
 use strongroom_testkit::{Cluster, ClusterBuilder, Node, SkewedClock, StatusExt as _, skip, wait};
 use strongroom_wire::v1::{CreateTokenRequest, ListKeysRequest, NodeStatusRequest, Role};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 const HOUR: i64 = 3600;
 /// How far the clock was ahead.
 const LEAD: i64 = 90 * 24 * HOUR;

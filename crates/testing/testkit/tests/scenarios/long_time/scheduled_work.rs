@@ -21,8 +21,8 @@ const KEYS: usize = 250;
 /// Callers that make them, on each node.
 const TOGETHER: usize = 8;
 const CALLERS: usize = 8;
-const PATIENCE: Duration = Duration::from_secs(180);
-const RECOVERY: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(3);
+const RECOVERY: Duration = Duration::from_mins(1);
 const DAY_SECONDS: i64 = 86_400;
 /// Days between rotations, and days that pass.
 const PERIOD: u32 = 90;

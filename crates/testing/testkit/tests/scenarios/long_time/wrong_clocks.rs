@@ -15,7 +15,7 @@ use tonic::Status;
 use crate::backups::{backup, restore};
 
 /// How soon after the correction everything must work.
-const RECOVERY: Duration = Duration::from_secs(60);
+const RECOVERY: Duration = Duration::from_mins(1);
 /// Long enough for every job to look at the clocks. The slowest does so every five seconds.
 const WRONG_FOR: Duration = Duration::from_secs(9);
 const HOUR: i64 = 3600;

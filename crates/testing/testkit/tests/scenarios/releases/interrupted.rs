@@ -8,7 +8,7 @@ use strongroom_wire::v1::SealStatusRequest;
 
 use super::site::{NODES, OpenedFixture};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 /// How often the leader is killed.
 const KILLS: usize = 3;
 

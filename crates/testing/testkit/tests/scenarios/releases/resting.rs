@@ -14,7 +14,7 @@ use strongroom_wire::v1::{
 
 use super::site::OpenedFixture;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 /// For keys that never had any.
 const MATERIAL: [u8; 32] = [7; 32];
 

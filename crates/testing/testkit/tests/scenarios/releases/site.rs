@@ -27,7 +27,7 @@ use crate::backups::restore;
 pub(super) const NODES: u64 = 3;
 /// Calls under way at a time.
 const TOGETHER: usize = 16;
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 const ROLES: [As; 3] = [As::Administrator, As::User, As::Auditor];
 
 /// A cluster on the data directories of a release.

@@ -61,7 +61,7 @@ async fn what_destroys_or_weakens_waits_and_what_stops_a_leak_does_not() {
     site.administer("Access/UpdateAccessKey", active(false)).await;
     with_approval("Access/UpdateAccessKey", active(true)).await;
     assert!(site.command(&adopt).1.contains("APPROVAL_REQUIRED"));
-    wait::until("no row is under the first epoch", Duration::from_secs(60), || async {
+    wait::until("no row is under the first epoch", Duration::from_mins(1), || async {
         let epochs = site.administer("Cluster/ListEpochs", json!({})).await["epochs"].take();
         let is_empty = |it: &Value| {
             it["kind"] == "EPOCH_KIND_BARRIER" && it["epoch"] == 1 && it["count"] == "0"

@@ -237,7 +237,7 @@ mod extended {
         teams::create(&shell, site.cluster.folder()).unwrap();
         let before = teams::expected_output(&shell).unwrap();
         let saved = backup(&site.root).await.unwrap();
-        site.cluster.node(1).stop(Duration::from_secs(60)).await.unwrap();
+        site.cluster.node(1).stop(Duration::from_mins(1)).await.unwrap();
 
         let builder = Cluster::builder("teams-restored").nodes(1).succeeding(&site.cluster);
         let restored = builder.start().await.unwrap();

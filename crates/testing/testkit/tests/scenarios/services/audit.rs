@@ -12,7 +12,7 @@ use tonic::{Code, Status, Streaming};
 
 use super::use_key;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 /// A tail without new events is authorised again every five seconds.
 const ENDS_WITHIN: Duration = Duration::from_secs(20);
 /// Events in a page.

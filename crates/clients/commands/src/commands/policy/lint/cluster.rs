@@ -21,7 +21,7 @@ use crate::{
 /// The number of key policies that are requested concurrently.
 const CONCURRENT_REQUESTS: usize = 16;
 /// The time limit for each list that documents are compared with.
-const SEARCH_TIME: Duration = Duration::from_secs(300);
+const SEARCH_TIME: Duration = Duration::from_mins(5);
 
 /// Collects the findings about a cluster's documents, as lines that each start with their subject.
 struct ClusterPolicyLinter {

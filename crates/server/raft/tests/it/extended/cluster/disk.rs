@@ -1,6 +1,7 @@
 //! Disks that are slow, hang or fail.
 
 use std::{
+    assert_matches,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -81,7 +82,7 @@ async fn a_leader_with_a_hung_disk_applies_nothing_ahead_of_it_hands_over_and_ex
     let index = raft.propose(command).await.unwrap().index;
     let exit = &cluster.nodes[usize::try_from(hung).unwrap() - 1].exit;
     let reason = eventually("the exit", || exit.lock().clone()).await;
-    assert!(matches!(reason, FatalReason::FlushLag { .. }), "{reason:?}");
+    assert_matches!(reason, FatalReason::FlushLag { .. });
     assert!(node.raft.applied().0 <= node.log.durable_index().unwrap_or(0));
     brake.release();
     // Once the disk works again, the node has the same entries as the others.
@@ -129,10 +130,10 @@ async fn a_disk_that_fails_is_told_of_ends_raft_on_its_node_and_holds_nobody_up(
     broken.store(true, Ordering::SeqCst);
     cluster.create_many(3).await;
     let failure = cluster.failure(node).await;
-    assert!(matches!(failure, StorageError::Full { .. }), "{failure}");
+    assert_matches!(failure, StorageError::Full { .. });
     let exit = &cluster.nodes[usize::try_from(node).unwrap() - 1].exit;
     let reason = eventually("the exit", || exit.lock().clone()).await;
-    assert!(matches!(reason, FatalReason::Stopped { .. }), "{reason:?}");
+    assert_matches!(reason, FatalReason::Stopped { .. });
     cluster.stop(node).await;
     cluster.create(0).await;
 }

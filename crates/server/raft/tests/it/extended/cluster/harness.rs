@@ -30,7 +30,7 @@ use tokio_util::sync::CancellationToken;
 use super::batch;
 
 /// On a healthy machine, no step of these tests takes longer.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const PATIENCE: Duration = Duration::from_mins(1);
 
 /// Settings with which there is no second election, also on a machine that stalls.
 pub(crate) fn patient(config: &mut RaftConfig) {

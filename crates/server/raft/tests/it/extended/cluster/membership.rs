@@ -1,6 +1,6 @@
 //! Forming a cluster, moving leadership, and who is let in.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use strongroom_base::Incarnation;
 use strongroom_raft::{RaftError, RaftRole};
@@ -22,7 +22,7 @@ async fn members_that_can_form_no_cluster_are_refused() {
     wiped[0].incarnation = Some(Incarnation::from_bytes([9; 16]));
     for refused in [Vec::new(), members[1..].to_vec(), twice, unreachable, wiped] {
         let result = node.form(refused).await;
-        assert!(matches!(result, Err(RaftError::Members { .. })), "{result:?}");
+        assert_matches!(result, Err(RaftError::Members { .. }));
     }
     assert!(!node.is_initialised());
 }
@@ -57,10 +57,10 @@ async fn leadership_moves_to_the_voter_that_is_named() {
     let leader = cluster.leader().await;
     let follower = cluster.follower().await;
     let refused = cluster.raft(follower).transfer_leader(id(leader)).await;
-    assert!(matches!(refused, Err(RaftError::NotLeader { .. })), "{refused:?}");
+    assert_matches!(refused, Err(RaftError::NotLeader { .. }));
     for to in [leader, 9] {
         let refused = cluster.raft(leader).transfer_leader(id(to)).await;
-        assert!(matches!(refused, Err(RaftError::NotVoter { .. })), "{refused:?}");
+        assert_matches!(refused, Err(RaftError::NotVoter { .. }));
     }
 
     let before = cluster.create_many(3).await;
@@ -134,14 +134,14 @@ async fn an_absent_member_is_bound_to_the_directory_with_which_it_comes() {
     let came = cluster.members()[2].incarnation.unwrap();
     let follower = cluster.follower().await;
     let refused = cluster.raft(follower).bind(id(3), came).await;
-    assert!(matches!(refused, Err(RaftError::NotLeader { .. })), "{refused:?}");
+    assert_matches!(refused, Err(RaftError::NotLeader { .. }));
     cluster.raft(leader).bind(id(3), came).await.unwrap();
     let index = cluster.create_many(3).await;
     cluster.agree_at(index).await;
     // Bound permanently, like every other member.
     for (node, directory) in [(3, Incarnation::from_bytes([9; 16])), (2, came), (9, came)] {
         let refused = cluster.raft(leader).bind(id(node), directory).await;
-        assert!(matches!(refused, Err(RaftError::NotBindable { .. })), "{refused:?}");
+        assert_matches!(refused, Err(RaftError::NotBindable { .. }));
     }
     // A node may report its members slightly later than it applies them.
     eventually("the node to know that it is bound", || {

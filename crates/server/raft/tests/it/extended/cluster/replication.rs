@@ -1,6 +1,6 @@
 //! Acknowledged data is on every node, and the same on every node.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use bytes::Bytes;
 use strongroom_base::LogIndex;
@@ -64,7 +64,7 @@ async fn a_command_too_large_is_never_proposed_and_the_largest_is() {
     let before = leader.status().last_log;
     let large = Bytes::from(vec![0; 2 * 1024 * 1024]);
     let refused = leader.propose(large).await;
-    assert!(matches!(refused, Err(ProposeError::TooLarge { .. })), "{refused:?}");
+    assert_matches!(refused, Err(ProposeError::TooLarge { .. }));
     assert_eq!(leader.status().last_log, before);
 
     let largest = Bytes::from(vec![0; 1024 * 1024]);
@@ -79,7 +79,7 @@ async fn a_malformed_command_is_refused_the_same_way_everywhere() {
     for bytes in [&b""[..], b"\xff\xff\xff", b"not a command"] {
         let proposed = leader.propose(Bytes::copy_from_slice(bytes)).await.unwrap();
         let outcome = CommandOutcome::decode(&proposed.outcome).unwrap();
-        assert!(matches!(outcome, CommandOutcome::Refused(_)), "{outcome:?}");
+        assert_matches!(outcome, CommandOutcome::Refused(_));
         cluster.agree_at(proposed.index).await;
     }
     cluster.create(0).await;
@@ -118,10 +118,7 @@ async fn without_a_quorum_nothing_is_acknowledged_and_service_resumes_with_it() 
     let open = tokio::time::timeout(Duration::from_secs(3), alone.propose(command)).await;
     assert!(!matches!(open, Ok(Ok(_))), "acknowledged without a quorum");
     let refused = alone.propose(batch::create_row(9, 2, alone.applied().0, 0)).await;
-    assert!(
-        matches!(refused, Err(ProposeError::NoQuorum | ProposeError::NotLeader { .. })),
-        "{refused:?}"
-    );
+    assert_matches!(refused, Err(ProposeError::NoQuorum | ProposeError::NotLeader { .. }));
     alone.read_index().await.unwrap_err();
     assert!(!alone.status().leads_within(Duration::from_secs(1)));
 

@@ -47,7 +47,7 @@ async fn wait_for_aws_names(folder: &Path) {
             && record["eventSource"] == "iam.amazonaws.com"
             && record["requestParameters"]["userName"] == "newcomer"
     };
-    let delivered = wait::until("the feed", Duration::from_secs(60), || async {
+    let delivered = wait::until("the feed", Duration::from_mins(1), || async {
         anyhow::ensure!(records(folder).iter().any(is_attachment), "it lacks the event");
         Ok(())
     });

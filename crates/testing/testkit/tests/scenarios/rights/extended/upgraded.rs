@@ -8,7 +8,7 @@ use super::*;
 
 /// It has cluster version 1, so every rule is new to it.
 const FIRST_RELEASE: &str = "0.1.0";
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rules_about_access_hold_right_after_an_upgrade() {
