@@ -356,12 +356,7 @@ where
             CommitOutcome::Unknown => return Err(errors::outcome_unknown()),
             CommitOutcome::Sealed => return Err(errors::sealed(core.lifecycle.phase().name())),
             CommitOutcome::Overloaded => return Err(errors::overloaded("attempts in the ledger")),
-            CommitOutcome::TooLarge => {
-                return Err(errors::invalid_argument(
-                    "request",
-                    "is too large for one audit record",
-                ));
-            }
+            CommitOutcome::TooLarge => return Err(too_large_error()),
         }
     }
     Err(retries_exhausted(&core.monitoring, unreadable.as_ref()))
@@ -385,6 +380,10 @@ async fn wait_for_other_clocks(core: &NodeCore, caller: &UnverifiedCaller) -> Re
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
     Ok(())
+}
+
+fn too_large_error() -> Status {
+    errors::invalid_argument("request", "is too large for one audit record")
 }
 
 /// Returns the error for a request that has used up its decisions. `unreadable` is set if the last
