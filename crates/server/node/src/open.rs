@@ -277,11 +277,8 @@ pub async fn open_node(
     .context("raft")?;
     note_formed(&raft, &lifecycle);
 
-    let (peers, reports) =
-        (raft.peers(), Arc::new(MemberReports::from_config(&config, clock.clone())));
-    let applied_time = Arc::clone(&observed.applied_time);
-    let time = MembersTime::new(clock.clone(), raft.clone(), Arc::clone(&reports), applied_time);
-    let time = Arc::new(time);
+    let reports = Arc::new(MemberReports::from_config(&config, clock.clone()));
+    let time = MembersTime::new(&clock, &raft, &reports, &observed.applied_time);
     let batch_signer = KeyringBatchSigner::new(&lifecycle, &signatures);
     let hash_points = Arc::clone(&observed.hash_points);
     let admission = Arc::new(BatchAdmission::new(
@@ -296,7 +293,7 @@ pub async fn open_node(
     let proposer = Arc::new(Proposer::new(
         config.node.id,
         raft.clone(),
-        peers.clone(),
+        raft.peers(),
         Arc::clone(&admission),
         Arc::clone(&lifecycle),
         outcomes,

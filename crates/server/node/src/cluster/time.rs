@@ -92,12 +92,19 @@ struct FilterState {
 
 impl MembersTime {
     pub(crate) fn new(
-        clock: WallClock,
-        raft: RaftNode,
-        reports: Arc<MemberReports>,
-        applied: Arc<AtomicU64>,
-    ) -> Self {
-        Self { clock, raft, reports, applied, started: Instant::now(), state: Mutex::default() }
+        clock: &WallClock,
+        raft: &RaftNode,
+        reports: &Arc<MemberReports>,
+        applied: &Arc<AtomicU64>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            clock: clock.clone(),
+            raft: raft.clone(),
+            reports: Arc::clone(reports),
+            applied: Arc::clone(applied),
+            started: Instant::now(),
+            state: Mutex::default(),
+        })
     }
 
     /// Returns the time now.

@@ -253,8 +253,7 @@ async fn commit_with_retry<'a, T>(
 where
     T: Future<Output = Result<(AttemptContext<'a>, AttemptOutcome), Status>> + Send,
 {
-    require_serving_member(core)?;
-    wait_for_other_clocks(core, caller).await?;
+    wait_until_able_to_decide(core, caller).await?;
     if matches!(effect, RequestEffect::Use | RequestEffect::Create) {
         require_disk_space(core)?;
     }
@@ -369,9 +368,13 @@ async fn current_time(core: &NodeCore, caller: &UnverifiedCaller) -> Result<Unix
     Ok(now.max(core.cluster.time.present()).max(UnixMillis(1)))
 }
 
-/// Waits until the other members have told whether a leap of this node's clock is true, as it is
-/// after a start or after the machine was suspended.
-async fn wait_for_other_clocks(core: &NodeCore, caller: &UnverifiedCaller) -> Result<(), Status> {
+/// Refuses a request if this node does not serve. Otherwise waits until the other members have told
+/// whether a leap of its clock is true, as it is after the machine was suspended.
+async fn wait_until_able_to_decide(
+    core: &NodeCore,
+    caller: &UnverifiedCaller,
+) -> Result<(), Status> {
+    require_serving_member(core)?;
     // A sealed node refuses the request anyway.
     while core.cluster.time.read().awaits_other_clocks() && core.lifecycle.phase().has_secrets() {
         if Instant::now() >= caller.deadline().0 {
@@ -467,8 +470,7 @@ async fn read_with_retry<G: Future<Output = Result<ReadAttemptOutcome, Status>> 
     core.lifecycle.wait_for_scrub(caller.deadline().0).await;
     // A node without a cluster would wait for the ReadIndex in vain.
     core.lifecycle.serving_secrets().map_err(|phase| errors::sealed(phase.name()))?;
-    require_serving_member(core)?;
-    wait_for_other_clocks(core, caller).await?;
+    wait_until_able_to_decide(core, caller).await?;
     let stamp = read_index_time(core, caller).await?;
     let mut unreadable = None;
     for _ in 0..strongroom_base::limits::DECISIONS_MAX {

@@ -71,7 +71,7 @@ pub fn no_quorum() -> Status {
 
 /// Returns the error for a change that was proposed, but whose outcome is not known.
 #[must_use]
-pub(crate) fn outcome_unknown() -> Status {
+pub fn outcome_unknown() -> Status {
     let message = "the change may have taken effect: it was proposed, but not confirmed in time. \
                    Read the state before you try again";
     status_without_metadata(Code::Unavailable, Reason::OutcomeUnknown, message, None)
