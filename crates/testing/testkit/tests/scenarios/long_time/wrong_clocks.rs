@@ -1,6 +1,6 @@
 //! Wrong clocks harm nothing, and true leaps revive no credential.
 
-use std::{fs, time::Duration};
+use std::{fs, sync::Arc, time::Duration};
 
 use anyhow::ensure;
 use futures::future::try_join_all;
@@ -117,8 +117,7 @@ impl ClockedSite {
     }
 
     /// Enters the share like a holder whose own clock says nothing to the node.
-    async fn unseal_without_confirming(&self) {
-        for node in self.cluster.nodes() {
+    async fn unseal_without_confirming(&self, nodes: &[Arc<Node>]) { for node in nodes {
             // A node refuses until it has learned again that it belongs to a cluster.
             let share = &self.cluster.init_secrets().shares[0];
             let entered = || async { Ok(node.submit_share(share).await?) };
@@ -162,7 +161,9 @@ impl ClockedSite {
                 };
                 wait::until("the token expires", RECOVERY, has_expired).await.unwrap();
                 self.restart_with_clocks(count, seconds).await;
-                self.unseal_without_confirming().await;
+                // A year in the past, no caller's certificate is valid yet.
+                let unreachable = if seconds == -YEAR { count } else { 0 };
+                self.unseal_without_confirming(&self.cluster.nodes()[unreachable..]).await;
             } else {
                 self.set_clocks(count, seconds);
             }
@@ -232,8 +233,11 @@ impl ClockedSite {
     }
 
     fn add_unsealer(&self) {
-        let line = "unsealer add file --share-file share";
-        self.shell().as_operator().expect_output(line, 0, "");
+        let shell = self.shell().as_operator();
+        let said = shell.expect_output("unsealer add file", 0, "");
+        let mut advice = said.lines().filter_map(|line| line.strip_prefix("  strongroom "));
+        let command = advice.find_map(|line| line.strip_suffix(" --confirm")).unwrap();
+        shell.expect_output(&format!("{command} --share-file share"), 0, "It is done");
     }
 }
 
