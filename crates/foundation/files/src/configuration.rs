@@ -258,8 +258,9 @@ mod tests {
 
     #[test]
     fn a_file_is_read_as_any_editor_saves_it() {
-        let utf16 = TEXT.encode_utf16().flat_map(u16::to_be_bytes).collect::<Vec<_>>();
-        for bytes in [TEXT.as_bytes(), format!("\u{feff}{TEXT}").as_bytes(), &utf16] {
+        let marked = format!("\u{feff}{TEXT}");
+        let utf16 = marked.encode_utf16().flat_map(u16::to_be_bytes).collect::<Vec<_>>();
+        for bytes in [TEXT.as_bytes(), marked.as_bytes(), &utf16] {
             let config = read(bytes).unwrap();
             assert_eq!(config.get_int("node.id").unwrap(), 7);
             assert_eq!(config.get_string("node.name").unwrap(), "grün");

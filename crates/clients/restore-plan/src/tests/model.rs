@@ -6,6 +6,7 @@
 use std::{cell::RefCell, fs, path::Path};
 
 use data_encoding::HEXLOWER;
+use sha2::{Digest as _, Sha256};
 use strongroom_admin_workflows::v1::{
     Ancestry, LostVersion, ReplayAction, ReplayProgress, ReplayStep, RestorePreview,
 };
@@ -16,6 +17,7 @@ use strongroom_backup_format::{
 use strongroom_base::KeyId;
 use strongroom_crypto::{BatchKey, Entropy, batch_public_key, sign_backup, sign_segment};
 use strongroom_storage_targets::{SegmentFile, SegmentFolder, StorageLocation, name};
+use strongroom_store_proto::store::{SnapshotFile, SnapshotManifest};
 
 use crate::{KeyFinder, KeyPresence, ReplayObserver, Replayer};
 
@@ -52,7 +54,10 @@ pub(super) fn write_files(folder: &Path, files: &str) {
                 true => Vec::new(),
                 false => sign_backup(&key, digest).to_vec(),
             };
-            let (encoder, start) = BackupEncoder::begin(&header, &<_>::default(), sign);
+            let sha256 = Sha256::digest([]).to_vec();
+            let files = vec![SnapshotFile { name: "empty".to_owned(), length: 0, sha256 }];
+            let manifest = SnapshotManifest { files, ..<_>::default() };
+            let (encoder, start) = BackupEncoder::begin(&header, &manifest, sign);
             let name =
                 name::new_backup_name(name::SCHEDULED_PREFIX, header.created_ms(), [number; 4]);
             (name, [start, encoder.end()].concat())

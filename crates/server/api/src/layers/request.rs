@@ -295,6 +295,16 @@ mod tests {
         message.into()
     }
 
+    /// A well-formed `Decrypt` request with a blob of `bytes` bytes, with its prefix.
+    fn decrypt_message(bytes: usize) -> Bytes {
+        let request = strongroom_wire::v1::DecryptRequest {
+            ciphertext_blob: vec![7; bytes],
+            ..<_>::default()
+        };
+        let encoded = prost::Message::encode_to_vec(&request);
+        [&[0], &u32::try_from(encoded.len()).unwrap().to_be_bytes()[..], &encoded].concat().into()
+    }
+
     fn request(message: Bytes, accounting: &Arc<RequestAccounting>) -> CheckedRequestBody {
         let body = tonic::body::Body::new(Full::new(message));
         CheckedRequestBody::new(body, SEAL, ReceiveRules::Plain, Arc::clone(accounting))
@@ -332,7 +342,7 @@ mod tests {
             };
             let mut uploads = tokio::task::JoinSet::new();
             for _ in 0..12 {
-                let begun = Ok::<_, Status>(Frame::data(message(2_000_000).slice(..bytes)));
+                let begun = Ok::<_, Status>(Frame::data(decrypt_message(2_000_000).slice(..bytes)));
                 let frames = tokio_stream::once(begun).chain(tokio_stream::pending());
                 uploads.spawn(read(tonic::body::Body::new(StreamBody::new(frames))));
             }
@@ -340,7 +350,7 @@ mod tests {
                 assert!(uploads.try_join_next().is_none(), "{path}");
                 tokio::task::yield_now().await;
             }
-            read(tonic::body::Body::new(Full::new(message(100)))).await.unwrap();
+            read(tonic::body::Body::new(Full::new(decrypt_message(100)))).await.unwrap();
             let evicted = uploads.join_next().await.unwrap().unwrap().unwrap_err();
             assert_eq!(evicted.code(), tonic::Code::ResourceExhausted, "{path}");
         }

@@ -173,8 +173,9 @@ async fn stalled_uploads_without_credentials_keep_no_call_out() {
 
     let cluster = Cluster::builder("stalled").nodes(1).serving().await.unwrap();
     let (tenant, node) = (cluster.tenant().await.unwrap(), cluster.node(1));
+    let large = DecryptRequest { ciphertext_blob: vec![7; 2_000_000], ..Default::default() };
     // A node counts each byte twice, so these fill its budget exactly.
-    let begun = frame(&vec![7; 2_000_000]).slice(..REQUEST_BYTES_IN_FLIGHT_MAX / 24);
+    let begun = frame(&large.encode_to_vec()).slice(..REQUEST_BYTES_IN_FLIGHT_MAX / 24);
     let mut uploads = tokio::task::JoinSet::new();
     for _ in 0..12 {
         let first = Ok::<_, Status>(hyper::body::Frame::data(begun.clone()));

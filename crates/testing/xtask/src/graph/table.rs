@@ -37,13 +37,15 @@ pub(super) const OWNED: [(&str, &str); 3] =
     [("openraft", "raft"), ("rocksdb", "storage"), ("librocksdb-sys", "storage")];
 
 /// Extra imports that a crate's tests may have beyond its rule, each with the reason.
-pub(super) const IN_TESTS: [(&str, &str); 3] = [
+pub(super) const IN_TESTS: [(&str, &str); 4] = [
     // The Raft simulation is judged by the checker of the fault tests.
     ("raft", "jepsen"),
     // Each member of AWS's requests must map to a real gRPC message.
     ("aws", "wire"),
     // Decisions are tested on the state machine for which they are made.
     ("model", "state"),
+    // The choice of a restore is tested on real backup files, which have a manifest.
+    ("restore-plan", "store-proto"),
 ];
 
 const ASYNC: [&str; 3] = ["tokio", "tokio-stream", "tokio-util"];

@@ -98,7 +98,7 @@ fn each_change_of_the_table_is_a_difference_with_its_command() {
         ("'tpm'", "'hsm'", &["runs without unsealers", "unsealer add hsm", "unsealer remove tpm"]),
         (KEYS[1], KEYS[2], &["the share of bob is for another key"]),
         ("bob =", "cat =", &["cat has no share, and bob still has a share"]),
-        ("{ ann", third_holder.as_str(), &["--threshold 2 --holder ann=age1"]),
+        ("{ ann", third_holder.as_str(), &["--threshold 2 --holder 'ann=age1"]),
     ] {
         let comparison = compare(&description().replacen(old, new, 1));
         let text = comparison.to_text();
