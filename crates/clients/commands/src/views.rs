@@ -305,6 +305,8 @@ pub(crate) struct AliasListEntryView<'a> {
     target_key_id: &'a str,
     created_ms: u64,
     last_updated_ms: u64,
+    /// The other keys that the alias has pointed to, the most recent one last.
+    earlier_key_ids: &'a [String],
 }
 
 impl<'a> From<&'a proto::AliasListEntry> for AliasListEntryView<'a> {
@@ -315,6 +317,7 @@ impl<'a> From<&'a proto::AliasListEntry> for AliasListEntryView<'a> {
             target_key_id: &alias.target_key_id,
             created_ms: alias.created_ms,
             last_updated_ms: alias.last_updated_ms,
+            earlier_key_ids: &alias.earlier_key_ids,
         }
     }
 }

@@ -171,6 +171,13 @@ pub struct DecisionOutcome<R> {
 struct ConstructionGuard;
 
 impl<R> DecisionOutcome<R> {
+    /// Adds an event for each further action that the request has performed, under its approval.
+    pub(crate) fn with_events(mut self, events: impl IntoIterator<Item = EventDraft>) -> Self {
+        let Decision { event: main, additional_events, .. } = &mut self.decision;
+        additional_events.extend(events.into_iter().map(|event| event.approved_with(main)));
+        self
+    }
+
     /// Transforms a successful result, and keeps the decision.
     pub fn map<T>(self, change: impl FnOnce(R) -> T) -> DecisionOutcome<T> {
         DecisionOutcome {

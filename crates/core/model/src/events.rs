@@ -313,6 +313,17 @@ impl EventDraft {
         self.key(Some(key)).parameter(ALIAS_NAME_PARAMETER, alias)
     }
 
+    /// Copies from the main event of the same transaction who has approved it, if anybody had to.
+    pub(crate) fn approved_with(mut self, main: &Self) -> Self {
+        let is_of_approval =
+            |fact: &&AuditFact| matches!(fact.name(), FactName::Change | FactName::Approver);
+        self.facts.extend(main.facts.iter().filter(is_of_approval).copied());
+        match main.parameters.get("approved_by") {
+            Some(approver) => self.parameter("approved_by", approver),
+            None => self,
+        }
+    }
+
     /// Marks the event as refused. A refusal for lack of permission makes it a denial event.
     pub(crate) fn refused(self, refusal: &Refusal) -> Self {
         let kind = if refusal.is_denial() { AuditEventKind::Denial } else { self.kind };

@@ -2,6 +2,7 @@
 
 pub(crate) mod aliases;
 pub(crate) mod announcement;
+mod configuration;
 mod creation;
 pub(crate) mod deletion;
 pub(crate) mod dependent_rows;
@@ -25,6 +26,7 @@ pub(crate) mod usage;
 mod views;
 mod words;
 
+pub use configuration::{ConfigureKey, configure_key};
 pub use creation::{CreateKey, create_key};
 pub use description::{KeyDescription, update_key_description};
 pub use enabling::{disable_key, enable_key};

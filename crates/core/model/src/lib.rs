@@ -234,9 +234,9 @@ pub use keys::usage::{
     verify_batch, verify_mac,
 };
 pub use keys::{
-    CreateKey, KeyDescription, KeyView, MultiRegionView, PublicKeyView, create_key, describe_key,
-    disable_key, enable_key, get_public_key, key_for_last_usage, resolve_key,
-    update_key_description,
+    ConfigureKey, CreateKey, KeyDescription, KeyView, MultiRegionView, PublicKeyView,
+    configure_key, create_key, describe_key, disable_key, enable_key, get_public_key,
+    key_for_last_usage, resolve_key, update_key_description,
 };
 pub use rows::read::{
     DecryptedRow, FoundRow, ObservedRowVersion, ReadError, ReadSet, RowInconsistency, RowSource,

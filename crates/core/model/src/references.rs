@@ -203,6 +203,11 @@ pub fn key_reference_generation(
 pub struct AliasName(String);
 
 impl AliasName {
+    /// Like [`AliasName::new_editable`], but returns `None` for an empty string.
+    pub(crate) fn new_optional(field: &'static str, text: &str) -> Result<Option<Self>, Refusal> {
+        (!text.is_empty()).then(|| Self::new_editable(field, text)).transpose()
+    }
+
     /// The prefix of every alias name.
     pub const PREFIX: &str = "alias/";
     /// The prefix of the aliases of service-managed keys.

@@ -85,6 +85,16 @@ impl Fields {
         }
     }
 
+    /// Accepts a field that repeats a part of the request's path, as node-vault's `name` does.
+    pub(crate) fn require_as_in_path(
+        &mut self,
+        name: &str,
+        part: &str,
+    ) -> Result<(), TransitError> {
+        let form = format!("{}, as in the path", quoted(part));
+        self.scalar(name, &form, |text| (text.is_empty() || text == part).then_some(())).map(drop)
+    }
+
     /// Refuses the first field that is left.
     pub(crate) fn finish(self) -> Result<(), TransitError> {
         self.0.keys().next().map_or(Ok(()), |name| {

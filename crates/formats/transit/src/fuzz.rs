@@ -45,9 +45,9 @@ fn parse(method: &str, uri: &str, body: &[u8]) -> Result<Vec<CryptoItem>, Transi
     let (operation, name) = found?;
     assert_eq!(name_for_alias(&alias_for_name(name)?).as_deref(), Some(name));
     if !matches!(operation, Encrypt | Decrypt | Rewrap | DataKey | WrappedDataKey) {
-        return KeySettings::parse(operation, body).map(|_| Vec::new());
+        return KeySettings::parse(operation, name, body).map(|_| Vec::new());
     }
-    match CryptoRequest::parse(operation, body)? {
+    match CryptoRequest::parse(operation, name, body)? {
         CryptoRequest::Single(item) => Ok(vec![item]),
         CryptoRequest::Batch(batch) => batch.items.into_iter().map(|(_, item)| item).collect(),
     }

@@ -113,7 +113,9 @@ impl TransitOperation {
             ("POST", ["transit", "keys", name, "config"]) => (Self::ConfigureKey, *name),
             _ => return Err(unsupported(method, path, &segments)),
         };
-        match query.split('&').find(|pair| !pair.is_empty() && !is_list(pair)) {
+        // These are the defaults of OpenBao's pages of a list, and of reading a public key.
+        let asks_for_nothing = |pair: &str| matches!(pair, "" | "after=" | "limit=0" | "context=");
+        match query.split('&').find(|pair| !asks_for_nothing(pair) && !is_list(pair)) {
             Some(pair) => {
                 let name = quoted(pair.split('=').next().unwrap_or_default());
                 Err(TransitError::invalid(format!("the query parameter {name} is not supported")))
@@ -142,7 +144,7 @@ impl TransitOperation {
         }
     }
 
-    /// The name of the operations that change a key in several steps.
+    /// The name of the operations whose gRPC method depends on the request or the key.
     pub const KEY_CHANGE: &str = "TransitKeyChange";
 }
 
@@ -186,7 +188,7 @@ mod tests {
 
     #[test]
     fn each_way_of_asking_leads_to_the_same_operation() {
-        for line in ["LIST /v1/transit/keys", "GET /v1/transit/keys/?list=true"] {
+        for line in ["LIST /v1/transit/keys", "GET /v1/transit/keys/?list=true&after=&limit=0"] {
             assert_eq!(find(line), Ok((TransitOperation::ListKeys, "")));
         }
         for line in ["PUT /v1/transit/keys/rotate", "POST /v1/transit//keys/rotate"] {

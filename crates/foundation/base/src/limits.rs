@@ -77,6 +77,8 @@ pub const KEY_ID_CHARS_MAX: usize = 2048;
 pub const ALIAS_NAME_CHARS_MAX: usize = 256;
 /// Maximum number of aliases of one key (AWS KMS, quotas).
 pub const ALIASES_OF_KEY_MAX: usize = 50;
+/// How many of its earlier keys an alias remembers. That is 16 years of a move in each quarter.
+pub const EARLIER_KEYS_OF_ALIAS_MAX: usize = 64;
 /// Largest page of aliases (AWS KMS API, `ListAliases`).
 pub const ALIASES_PAGE_MAX: usize = 100;
 /// Default page size for aliases (AWS KMS API, `ListAliases`).

@@ -172,7 +172,8 @@ const fn one_node(name: &'static str) -> Option<CallSpec> {
 // by its `From<PendingChangeParts>` in `admin-workflows`.
 operations! {
     CreateKey = 1: Administration, Kms, [NewMaterial], NoKey,
-        roles(ADMINISTRATOR, [CreateKey]), any_node("Keys/CreateKey", ChangesAsAsked);
+        second_person_resend(ADMINISTRATOR, [CreateKey], "Create a key with the alias {alias}"),
+        any_node("Keys/CreateKey", ChangesAsAsked);
     DescribeKey = 2: Administration, Kms, [], AnyState,
         roles(ANY_ROLE, [DescribeKey]), any_node("Keys/DescribeKey", Reads);
     ListKeys = 3: Administration, Kms, [], NoKey,
@@ -190,7 +191,7 @@ operations! {
         second_person(ADMINISTRATOR, [ScheduleKeyDeletion],
             "Delete the key {key} after {waiting_period_in_days} days",
             ScheduleKeyDeletionRequest {
-                key_id: "key", pending_window_in_days: "waiting_period_in_days"
+                key_id: "key", pending_window_in_days: "waiting_period_in_days", alias_name: "alias"
             }),
         any_node("Keys/ScheduleKeyDeletion", Changes);
     /// Cancels the scheduled deletion of a key.
@@ -1036,6 +1037,13 @@ operations! {
     /// A node records how many calls of one principal it refused without an event of their own.
     CountRefusals = 386: Administration, Kms, [Upkeep], NoKey,
         CLUSTER, NO_CALL;
+    /// Changes several settings of a key at once.
+    // A request needs only the actions, and the key states, of the settings that it has.
+    ConfigureKey = 387: Administration, Kms, [Change(MayRevoke, Journal)], AnyState,
+        second_person_resend(ADMINISTRATOR,
+            [PutKeyPolicy, EnableKeyRotation, DisableKeyRotation, TagResource],
+            "Change these settings of the key {key}"),
+        any_node("Keys/ConfigureKey", Changes);
 }
 
 /// The calls that are not recorded in the audit log.

@@ -18,6 +18,11 @@ const VAULT_TOKEN: HeaderName = HeaderName::from_static("x-vault-token");
 /// The HTTP status that the client gets. Between node and front every response has the status 200.
 const HTTP_STATUS: HeaderName = HeaderName::from_static("strongroom-http-status");
 
+/// A request extension with which an in-process `Decrypt` or `ReEncrypt` also opens ciphertexts of
+/// the keys that its alias pointed to earlier.
+#[derive(Clone, Copy, Debug)]
+pub struct OpenEarlierKeys;
+
 /// Moves the token to the header by which a node limits and authenticates its callers. Ceph sends
 /// the token twice. Two different tokens count as an invalid one.
 pub(crate) fn move_token(headers: &mut HeaderMap) {
@@ -65,8 +70,9 @@ pub(crate) fn refusal_response(operation: TransitOperation, status: &Status) -> 
 /// first.
 #[must_use]
 pub fn to_transit_error(operation: TransitOperation, refusal: &Status) -> TransitError {
-    let reason = statuses::error_info(refusal).reason;
-    let (status, words) = match (refusal.code(), Reason::of(&reason)) {
+    let info = statuses::error_info(refusal);
+    let reason = &info.reason;
+    let (status, words) = match (refusal.code(), Reason::of(reason)) {
         (_, Reason::KeyNotFound | Reason::AliasNotFound) => match operation {
             TransitOperation::ReadKey => {
                 return TransitError { status: 404, message: String::new() };
@@ -84,7 +90,10 @@ pub fn to_transit_error(operation: TransitOperation, refusal: &Status) -> Transi
         (Code::Internal | Code::Unknown | Code::DataLoss, _) => (500, ""),
         _ => (400, ""),
     };
-    TransitError { status, message: format!("{words}{} ({reason})", refusal.message()) }
+    // Vault's errors are only text, so the id for `approval approve` must be in it.
+    let change = info.metadata.get("change_id").map(|id| format!(" (change {id})"));
+    let message = format!("{words}{}{} ({reason})", refusal.message(), change.unwrap_or_default());
+    TransitError { status, message }
 }
 
 pub(crate) fn error_response(error: &TransitError) -> Response<Body> {

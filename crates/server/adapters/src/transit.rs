@@ -20,7 +20,8 @@ use strongroom_node::{
 use strongroom_operations::Reason;
 use strongroom_server_common::{
     aws::SignedRequestLine,
-    transit::{TRANSIT_PATH_PREFIX, completed_response},
+    statuses,
+    transit::{OpenEarlierKeys, TRANSIT_PATH_PREFIX, completed_response},
 };
 use strongroom_transit::{
     CryptoRequest, KeySettings, TransitError, TransitOperation, alias_for_name, envelope,
@@ -80,14 +81,14 @@ impl TransitCall<'_> {
         use TransitOperation as Operation;
 
         let alias = || alias_for_name(name).map_err(invalid);
-        let settings = || KeySettings::parse(self.operation, body).map_err(invalid);
+        let settings = || KeySettings::parse(self.operation, name, body).map_err(invalid);
         match self.operation {
             Operation::Encrypt
             | Operation::Decrypt
             | Operation::Rewrap
             | Operation::DataKey
             | Operation::WrappedDataKey => {
-                let request = CryptoRequest::parse(self.operation, body).map_err(invalid)?;
+                let request = CryptoRequest::parse(self.operation, name, body).map_err(invalid)?;
                 return self.use_key(&alias()?, request).await;
             }
             Operation::ReadKey => return self.read_key(name, &alias()?).await,
@@ -116,10 +117,7 @@ impl TransitCall<'_> {
                 return Ok(completed_response(200, Some(&body)));
             }
             Operation::CreateKey => self.create_key(name, &alias()?, &settings()?).await?,
-            Operation::ConfigureKey => {
-                let settings = settings()?;
-                self.configure_key(&self.find_key(&alias()?).await?.key_id, &settings).await?;
-            }
+            Operation::ConfigureKey => self.configure_key(&alias()?, &settings()?).await?,
             Operation::RotateKey => self.rotate_key(&settings().and_then(|_| alias())?).await?,
             Operation::DeleteKey => self.delete_key(&settings().and_then(|_| alias())?).await?,
         }
@@ -139,6 +137,8 @@ impl TransitCall<'_> {
             request.headers_mut().insert(AUTHORIZATION, token.clone());
         }
         request.extensions_mut().insert(CallProtocol("transit"));
+        // In Vault a name never loses its ciphertexts.
+        request.extensions_mut().insert(OpenEarlierKeys);
         Reply::decode(self.calls.unary(request).await?).map_err(|error| errors::internal(&error))
     }
 
@@ -173,4 +173,10 @@ impl TransitCall<'_> {
 #[expect(clippy::needless_pass_by_value, reason = "for `map_err`")]
 fn invalid(error: TransitError) -> Status {
     errors::invalid_message(Reason::InvalidArgument, &error.message)
+}
+
+/// Builds the refusal of a field that asks to encrypt with another version than the latest.
+fn not_latest_version(field: &'static str, latest: u32) -> Status {
+    let problem = format!("must be 0 or {latest}: only the latest version encrypts");
+    statuses::invalid_argument(field, &problem)
 }

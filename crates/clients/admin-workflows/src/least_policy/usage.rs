@@ -112,6 +112,8 @@ impl PermissionUsage {
             value(event, "via_service").clone_into(&mut self.current_via_service);
             match (operation, Action::from_name(value(event, "iam_action"))) {
                 (Op::GetSessionToken | Op::RenewToken | Op::AssumeRoleWithWebIdentity, _) => {}
+                // Each of its settings has an event of its own.
+                (Op::ConfigureKey, _) => {}
                 (Op::AccessObject, _) => self.object(event),
                 (Op::ReEncrypt, _) if single.item == Some(0) => {
                     self.allow_on_key(Action::ReEncryptFrom, single.key_id)

@@ -272,7 +272,7 @@ pub(crate) async fn run(mut command: KeyCommand, session: CommandSession) -> any
     Ok(EXIT_SUCCESS)
 }
 
-/// Runs `key create`: creates a key with its tags and policy, then its alias, and prints the key.
+/// Runs `key create`: creates a key with its tags, policy and alias, and prints the key.
 async fn create_key(mut args: CreateArgs, session: &CommandSession) -> anyhow::Result<()> {
     let CommandSession { client, output, .. } = session;
     if let Some(team) = args.team.validated_team(session, args.alias.as_deref()).await? {
@@ -304,6 +304,8 @@ async fn create_key(mut args: CreateArgs, session: &CommandSession) -> anyhow::R
         bypass_policy_lockout_safety_check: args.bypass_lockout_check,
         multi_region: args.multi_region,
         intended_alias: args.alias.clone().unwrap_or_default(),
+        alias_name: args.alias.clone().unwrap_or_default(),
+        rotation_period_in_days: 0,
     };
     let response =
         with_spinner(*output, "creating the key", client.create_key(request.clone())).await?;
@@ -311,7 +313,8 @@ async fn create_key(mut args: CreateArgs, session: &CommandSession) -> anyhow::R
     let key = response.key_metadata.context("the server sent no key")?;
     let (mut names, id) = (KeyAliasesAndTags { aliases: Vec::new(), tags: args.tags }, &key.key_id);
     if let Some(alias_name) = args.alias {
-        if alias_target.as_ref() != Some(id) {
+        // During an upgrade, a node of the previous release creates only the key.
+        if response.alias_name.is_empty() && alias_target.as_ref() != Some(id) {
             let request = proto::CreateAliasRequest {
                 alias_name: alias_name.clone(),
                 target_key_id: id.clone(),

@@ -9,8 +9,7 @@ use serde::Serialize;
 use strongroom_operations::Reason;
 use strongroom_server_common::statuses;
 use strongroom_wire::v1::{
-    CreateAliasRequest, CreateKeyRequest, KeySpec, KeyUsage, ListRolesRequest, ListUsersRequest,
-    Tag,
+    CreateKeyRequest, KeySpec, KeyUsage, ListRolesRequest, ListUsersRequest, Tag,
 };
 
 use crate::{
@@ -289,9 +288,10 @@ impl KeyDraft {
             tags: self.tags.iter().map(tag).collect(),
             origin: self.origin.clone(),
             policy: self.policy.trim().to_owned(),
-            bypass_policy_lockout_safety_check: false,
-            intended_alias: strongroom_admin_workflows::names::alias(&self.alias),
+
+            alias_name: strongroom_admin_workflows::names::alias(&self.alias),
             multi_region: self.multi_region,
+            ..<_>::default()
         })
     }
 }
@@ -474,21 +474,7 @@ async fn create(visitor: &Visitor, step_idx: usize, draft: KeyDraft) -> PageResu
             return show(visitor, step_idx, draft, ConsoleError::from(status).text()).await;
         }
     };
-    let mut notice = Ok("The key is created.");
-    if !draft.alias.is_empty() {
-        let alias_name = format!("alias/{}", draft.alias);
-        let request = CreateAliasRequest { alias_name, target_key_id: key.key_id.clone() };
-        if let Err(status) = visitor.api.send(request).await {
-            let problem = ConsoleError::from(status);
-            let text = format!("The key is created, but not its alias. {}", problem.text());
-            if problem.reason() == Reason::AliasExists.text() {
-                // The draft keeps its token, so the next attempt gives the alias to the same key.
-                return show(visitor, LABELS_STEP, draft, text).await;
-            }
-            notice = Err(text);
-        }
-    }
-    notice.map_or_else(|text| visitor.show_failure(text), |text| visitor.show_success(text));
+    visitor.show_success("The key is created.");
     let next = if draft.origin == "EXTERNAL" { "/import" } else { "" };
     Ok(Redirect::to(&format!("/console/keys/{}{next}", key.key_id)).into_response())
 }

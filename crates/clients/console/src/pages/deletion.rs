@@ -92,7 +92,11 @@ pub(crate) async fn schedule(
     if let Some(page) = visitor.require_recent_sign_in(&form) {
         return page;
     }
-    let request = ScheduleKeyDeletionRequest { key_id: id.clone(), pending_window_in_days: days };
+    let request = ScheduleKeyDeletionRequest {
+        key_id: id.clone(),
+        pending_window_in_days: days,
+        ..<_>::default()
+    };
     match visitor.api.send(request).await {
         Ok(response) => {
             let due = text::time(response.deletion_date_ms);

@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     AuthenticatedCaller, Decision, EventDraft, Row, RowChange, RowId, RowTable, TypedRow,
+    events::ALIAS_NAME_PARAMETER,
     rows::{DeletedCredential, JournalEntry},
     transaction::derive_for_position,
 };
@@ -202,8 +203,13 @@ fn group_parts_by_event(parts: &[JournalPart], events: &[&EventDraft]) -> Vec<Ve
     let mut sorted = vec![Vec::new(); events.len()];
     for part in parts {
         let objects = Vec::from_iter(objects_of(part));
-        let position =
-            subjects.iter().position(|named| named.iter().flatten().any(|it| objects.contains(it)));
+        // A key and its alias can change together, and then both events name the key.
+        let of_alias = events
+            .iter()
+            .position(|event| event.parameters.get(ALIAS_NAME_PARAMETER) == Some(&part.object));
+        let position = of_alias.or_else(|| {
+            subjects.iter().position(|named| named.iter().flatten().any(|it| objects.contains(it)))
+        });
         sorted[position.unwrap_or(0)].push(part.clone());
     }
     sorted

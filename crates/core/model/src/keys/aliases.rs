@@ -2,7 +2,8 @@
 //!
 //! An alias points to one key at a time, and a key has at most 50 aliases. A key operation that
 //! uses an alias has the alias's row in its read set, so a change to the alias takes effect as soon
-//! as it is acknowledged.
+//! as it is acknowledged. An alias remembers its earlier keys, whose ciphertexts the transit API
+//! still opens under its name.
 
 use strongroom_audit::Operation;
 use strongroom_base::{KeyId, UnixMillis, limits};
@@ -16,7 +17,9 @@ use crate::{
         rights::{AccessTarget, permit},
         teams::{require_team_key, require_team_tag},
     },
-    decision::{DecisionOutcome, DecisionReader, ReadOutcome, or_refuse, or_return},
+    decision::{
+        DecisionOutcome, DecisionReader, DecisionWriter, ReadOutcome, or_refuse, or_return,
+    },
     decision_context::DecisionContext,
     errors::{QuotaKind, Refusal},
     events::{ALIAS_NAME_PARAMETER, EventDraft},
@@ -42,6 +45,8 @@ pub struct AliasView {
     pub created: UnixMillis,
     /// When the alias was last pointed at a key.
     pub updated: UnixMillis,
+    /// The other keys that the alias has pointed to, the most recent one last.
+    pub earlier_keys: Vec<KeyId>,
 }
 
 impl AliasView {
@@ -52,6 +57,7 @@ impl AliasView {
             key: alias.key,
             created: alias.created,
             updated: alias.updated,
+            earlier_keys: alias.earlier_keys.clone(),
         }
     }
 }
@@ -82,7 +88,7 @@ pub fn create_alias(
         Ok(aliases) => aliases,
         Err(refusal) => return Ok(reader.refuse(event, refusal)),
     };
-    let now = ctx.clocks.present;
+
     let change = ChangeRequest::new(OPERATION)
         .with("alias", name.as_str())
         .with("key", ctx.cluster.key_arn(key.id));
@@ -90,14 +96,12 @@ pub fn create_alias(
         return Ok(reader.refuse(event, refusal));
     }
     let mut writer = reader.finish_reading(proof);
-    let alias = Alias { name: name.as_str().to_owned(), key: key.id, created: now, updated: now };
-    writer.put(name.row(ctx), alias);
-    writer.put(RowId::key(key.id), with_alias(aliases, name));
+    write_new_alias(&mut writer, ctx, name, key.id, aliases);
     Ok(writer.allow(event, ()))
 }
 
-/// Points an alias at another key of the same type and usage. From then on, no request that uses
-/// the alias reaches the old key. Idempotent.
+/// Points an alias at another key of the same type and usage. From then on, only a decryption by
+/// the transit API reaches the old key through the alias. Idempotent.
 pub fn update_alias(
     ctx: &DecisionContext<'_>,
     caller: &AuthenticatedCaller,
@@ -142,8 +146,12 @@ pub fn update_alias(
         return Ok(reader.refuse(event, refusal));
     }
     let mut writer = reader.finish_reading(proof);
-    let updated = Alias { key: key.id, updated: ctx.clocks.present, ..Alias::clone(&alias) };
-    writer.put(name.row(ctx), updated);
+    let mut moved = Alias { key: key.id, updated: ctx.clocks.present, ..Alias::clone(&alias) };
+    // Nodes of the previous release can't read a row with earlier keys.
+    if ctx.cluster.is_migrated() {
+        moved.earlier_keys = alias.earlier_keys_after_move(key.id);
+    }
+    writer.put(name.row(ctx), moved);
     writer.put(RowId::key(old.id), without_alias(&old_key_aliases, name));
     writer.put(RowId::key(key.id), with_alias(aliases, name));
     Ok(writer.allow(event, ()))
@@ -168,10 +176,8 @@ pub fn delete_alias(
     };
     let event = event.key(Some(alias.key));
     let key = reader.must_find::<Key>(RowId::key(alias.key))?;
-    if let Err(refusal) = permit(&mut reader, caller, OPERATION.into(), AccessTarget::Key(&key))? {
-        return Ok(reader.refuse(event, refusal));
-    }
-    let old_key_aliases = reader.must_find::<KeyAliases>(RowId::key(alias.key))?;
+    let deletion =
+        or_refuse!(reader, event, AliasDeletion::prepare(&mut reader, caller, name, &key)?);
     let change = ChangeRequest::new(OPERATION)
         .with("alias", name.as_str())
         .with("key", ctx.cluster.key_arn(key.id));
@@ -179,9 +185,64 @@ pub fn delete_alias(
         return Ok(reader.refuse(event, refusal));
     }
     let mut writer = reader.finish_reading(proof);
-    writer.delete(RowTable::Aliases, name.row(ctx));
-    writer.put(RowId::key(alias.key), without_alias(&old_key_aliases, name));
+    deletion.write(&mut writer);
     Ok(writer.allow(event, ()))
+}
+
+/// The deletion of an alias, which the caller may perform, ready to be written.
+#[must_use]
+pub(super) struct AliasDeletion {
+    alias_row: RowId,
+    key: KeyId,
+    /// The key's other aliases.
+    remaining: KeyAliases,
+}
+
+impl AliasDeletion {
+    /// Prepares deleting an alias as part of another request about `key`, to which it must point.
+    pub(super) fn prepare_with_key(
+        reader: &mut DecisionReader<'_>,
+        caller: &AuthenticatedCaller,
+        name: &AliasName,
+        key: &Key,
+    ) -> ReadOutcome<Self> {
+        let target = AccessTarget::Alias(name);
+        or_return!(permit(reader, caller, Operation::DeleteAlias.into(), target)?);
+        if reader.find::<Alias>(name.row(reader.ctx))?.is_none_or(|alias| alias.key != key.id) {
+            return Ok(Err(Refusal::AliasNotFound));
+        }
+        Self::prepare(reader, caller, name, key)
+    }
+
+    /// Checks the caller's right on the alias's key. The right on the alias is checked before.
+    fn prepare(
+        reader: &mut DecisionReader<'_>,
+        caller: &AuthenticatedCaller,
+        name: &AliasName,
+        key: &Key,
+    ) -> ReadOutcome<Self> {
+        or_return!(permit(reader, caller, Operation::DeleteAlias.into(), AccessTarget::Key(key))?);
+        let aliases = reader.must_find::<KeyAliases>(RowId::key(key.id))?;
+        let remaining = without_alias(&aliases, name);
+        Ok(Ok(Self { alias_row: name.row(reader.ctx), key: key.id, remaining }))
+    }
+
+    pub(super) fn write(self, writer: &mut DecisionWriter) {
+        writer.delete(RowTable::Aliases, self.alias_row);
+        writer.put(RowId::key(self.key), self.remaining);
+    }
+}
+
+/// Writes a new alias, and adds it to the `aliases` that its key has so far.
+pub(super) fn write_new_alias(
+    writer: &mut DecisionWriter,
+    ctx: &DecisionContext<'_>,
+    name: &AliasName,
+    key: KeyId,
+    aliases: Option<FoundRow<KeyAliases>>,
+) {
+    writer.put(name.row(ctx), Alias::new(name.as_str().to_owned(), key, ctx.clocks.present));
+    writer.put(RowId::key(key), with_alias(aliases, name));
 }
 
 /// Checks that the caller could create this alias for a new key with these tags.
@@ -198,7 +259,7 @@ pub(super) fn require_alias_available(
     require_team_tag(reader, name, &crate::rows::KeyTags::default().with(tags))
 }
 
-fn start_alias_audit_event(
+pub(super) fn start_alias_audit_event(
     caller: &AuthenticatedCaller,
     operation: Operation,
     name: &AliasName,

@@ -1,4 +1,7 @@
-//! `CreateKey`: validates the request, and creates at most one key for each client token.
+//! `CreateKey`: validates the request, and creates at most one key for each client token. The key's
+//! alias and rotation can be part of the same transaction.
+
+mod extras;
 
 use std::sync::OnceLock;
 
@@ -7,6 +10,7 @@ use strongroom_audit::Operation;
 use strongroom_base::{KeyId, KeyVersion, PlantedBug, limits, planted};
 use strongroom_crypto::{Entropy, KeyMaterial, KeySpec, KeyUsage};
 
+use self::extras::NewKey;
 use crate::{
     access::{
         AuthenticatedCaller,
@@ -16,16 +20,21 @@ use crate::{
         tags::Tags,
     },
     algorithms::supported_algorithms,
-    decision::{DecisionOutcome, DecisionReader, ReadOutcome, or_refuse},
+    decision::{DecisionOutcome, DecisionReader, ReadOutcome, or_refuse, or_return},
     decision_context::DecisionContext,
     errors::{FieldProblem, Refusal},
     events::EventDraft,
     fresh::fresh_id,
     hold,
-    keys::{KeyDescription, KeyView, aliases, key_policies::NewKeyPolicy},
-    references,
+    keys::{
+        KeyDescription, KeyView, aliases,
+        key_policies::NewKeyPolicy,
+        rotation::{RotationSetting, parse_period},
+        schedule::KeyChange,
+    },
+    references::AliasName,
     rows::{
-        ClientToken, Key, KeyManager, KeyOrigin, KeyState, KeyTags, MultiRegionState,
+        Alias, ClientToken, Key, KeyManager, KeyOrigin, KeyState, KeyTags, MultiRegionState,
         read::{ReadError, ReadSet},
         tables::{RowId, RowTable},
     },
@@ -58,7 +67,11 @@ pub struct CreateKey {
     fixed_key_id: Option<KeyId>,
     /// An alias that the caller will give the key next. The key is not created if that alias would
     /// be refused.
-    intended_alias: Option<references::AliasName>,
+    intended_alias: Option<AliasName>,
+    /// An alias that is created with the key.
+    alias: Option<AliasName>,
+    /// The days between automatic rotations, if the key is to rotate from the start.
+    rotation_period_days: Option<u32>,
 }
 
 impl CreateKey {
@@ -96,6 +109,8 @@ impl CreateKey {
             multi_region: false,
             fixed_key_id: None,
             intended_alias: None,
+            alias: None,
+            rotation_period_days: None,
         })
     }
 
@@ -156,9 +171,17 @@ impl CreateKey {
     /// Makes the creation depend on the caller being able to create this alias for the key
     /// afterwards. An empty name means no such condition.
     pub fn with_intended_alias(self, name: &str) -> Result<Self, Refusal> {
-        let alias =
-            (!name.is_empty()).then(|| references::AliasName::new_editable("intended_alias", name));
-        Ok(Self { intended_alias: alias.transpose()?, ..self })
+        Ok(Self { intended_alias: AliasName::new_optional("intended_alias", name)?, ..self })
+    }
+
+    /// Creates this alias together with the key. An empty name means none.
+    pub fn with_alias(self, name: &str) -> Result<Self, Refusal> {
+        Ok(Self { alias: AliasName::new_optional("alias_name", name)?, ..self })
+    }
+
+    /// Turns on automatic rotation with a period of 90 to 2,560 days. 0 leaves it off.
+    pub fn with_rotation(self, period_days: u32) -> Result<Self, Refusal> {
+        Ok(Self { rotation_period_days: parse_period(period_days)?, ..self })
     }
 
     #[must_use]
@@ -187,6 +210,13 @@ impl CreateKey {
         let (spec, usage, origin) = (self.spec.name(), self.usage.name(), self.origin.name());
         let multi_region_type = self.multi_region.then_some("PRIMARY");
         NewKeyProperties { spec, usage, origin, multi_region_type }.added_to(&request)
+    }
+
+    /// Returns the values of `aws:ResourceTag` for the new key, whose tags are not stored yet.
+    fn resource_tags(&self) -> Vec<RequestDetail<'_>> {
+        let mut details = self.details();
+        details.retain(|detail| detail.key == strongroom_policy::Key::ResourceTag);
+        details
     }
 
     /// Checks that the caller may create this key.
@@ -241,12 +271,15 @@ impl CreateKey {
         let parts = [self.spec.name(), self.usage.name(), self.description.as_str()];
         let policy = self.policy.as_ref().map(NewKeyPolicy::text);
         let regions = self.multi_region.then_some("multi-Region");
+        // The alias is left out, because it may have been created by a call of its own.
+        let rotation = self.rotation_period_days.map(|days| format!("rotation {days}"));
         for part in origin
             .into_iter()
             .chain(parts)
             .chain(self.tags.keys_and_values())
             .chain(policy)
             .chain(regions)
+            .chain(rotation.as_deref())
         {
             hash.update(u64::try_from(part.len()).expect("a length fits 64 bits").to_be_bytes());
             hash.update(part);
@@ -305,11 +338,9 @@ pub fn create_key(
     {
         return respond_to_retried_creation(reader, proof, event, &earlier, request);
     }
-    if let Some(alias) = &request.intended_alias
-        && let Err(refusal) =
-            aliases::require_alias_available(&mut reader, caller, alias, &request.tags)?
-    {
-        return Ok(reader.refuse(event, refusal));
+    for alias in request.alias.iter().chain(&request.intended_alias) {
+        let available = aliases::require_alias_available(&mut reader, caller, alias, &request.tags);
+        or_refuse!(reader, event, available?);
     }
     let free_id = match request.fixed_key_id {
         Some(id) if reader.find::<Key>(RowId::key(id))?.is_none() => Some(id),
@@ -331,56 +362,13 @@ pub fn create_key(
     // The request keeps its own copy until it completes, in case the decision is superseded.
     let material = (request.origin == KeyOrigin::AwsKms)
         .then(|| request.generate_material(&mut entropy).duplicate());
-    let key = Key {
-        id,
-        account: ctx.cluster.account.clone(),
-        spec: request.spec,
-        usage: request.usage,
-        state: if material.is_some() { KeyState::Enabled } else { KeyState::PendingImport },
-        description: request.description.as_str().to_owned(),
-        created: ctx.clocks.present,
-        current_version: version,
-        origin: request.origin,
-        created_by: caller.principal_id(),
-        deletion: None,
-        rotation: None,
-        manager: KeyManager::Customer,
-        valid_to: None,
-        next_expiry: None,
-        has_policy: own_policy.is_some(),
-        has_grants: false,
-        restoration: None,
-        records_digests: false,
-        exposed_through: None,
-        min_decryption_version: KeyVersion::FIRST,
-        multi_region: request
-            .multi_region
-            .then(|| MultiRegionState::new(ctx.cluster.region.as_str())),
-    };
-    if let Some(policy) = &request.policy {
-        // The key's tags are not stored yet, but they can determine whether the caller keeps
-        // control of it.
-        let mut details = vec![policy.bypass_detail()];
-        details.extend(
-            request
-                .details()
-                .into_iter()
-                .filter(|detail| detail.key == strongroom_policy::Key::ResourceTag),
-        );
-        let access_request = AccessRequest { details: &details, ..Operation::CreateKey.into() };
-        // The key has no stored policy yet that could be evaluated.
-        let key = Key { has_policy: false, ..key.clone() };
-        if let Err(refusal) =
-            policy.check_principals_and_lockout(&mut reader, caller, access_request, &key)?
-        {
-            return Ok(reader.refuse(event, refusal));
-        }
-        if let Err(refusal) = policy.check_restrictions(id, None) {
-            return Ok(reader.refuse(event, refusal));
-        }
-        reader.expect_absent(RowTable::KeyPolicies, RowId::key(id));
-    }
+    let key = new_key_row(ctx, caller, request, id, own_policy.is_some());
+    or_refuse!(reader, event, check_policy(&mut reader, caller, request, &key)?);
+    let new_key = NewKey { request, key: &key, policy: own_policy.as_ref() };
+    or_refuse!(reader, event, new_key.authorise_extras(&mut reader, caller)?);
+    let additional_events = new_key.events_of_extras(caller);
     let view = KeyView::new(ctx.cluster, &key, material.as_ref().map(KeyMaterial::id));
+    let key_change = KeyChange::replacing_task(&mut reader, None, key)?;
     let mut writer = reader.finish_reading(proof);
     if let Some(row) = client_token {
         let operation = Operation::CreateKey.number();
@@ -396,11 +384,76 @@ pub fn create_key(
     if let Some(policy) = own_policy {
         writer.put(RowId::key(id), policy);
     }
-    writer.put(RowId::key(id), key);
-    let mut outcome = writer.allow(event.key(Some(id)).version(version), view);
+    if let Some(alias) = &request.alias {
+        aliases::write_new_alias(&mut writer, ctx, alias, id, None);
+    }
+    key_change.write(&mut writer);
+    let event = event.key(Some(id)).version(version);
+    let mut outcome = writer.allow(event, view).with_events(additional_events);
     // This also holds for a key whose material will be imported.
     outcome.decision.needs_backups = true;
     Ok(outcome)
+}
+
+/// Builds the row of the key that a request creates.
+fn new_key_row(
+    ctx: &DecisionContext<'_>,
+    caller: &AuthenticatedCaller,
+    request: &CreateKey,
+    id: KeyId,
+    has_policy: bool,
+) -> Key {
+    Key {
+        id,
+        account: ctx.cluster.account.clone(),
+        spec: request.spec,
+        usage: request.usage,
+        state: if request.origin == KeyOrigin::AwsKms {
+            KeyState::Enabled
+        } else {
+            KeyState::PendingImport
+        },
+        description: request.description.as_str().to_owned(),
+        created: ctx.clocks.present,
+        current_version: KeyVersion::FIRST,
+        origin: request.origin,
+        created_by: caller.principal_id(),
+        deletion: None,
+        rotation: RotationSetting::new(ctx, request.rotation_period_days).0,
+        manager: KeyManager::Customer,
+        valid_to: None,
+        next_expiry: None,
+        has_policy,
+        has_grants: false,
+        restoration: None,
+        records_digests: false,
+        exposed_through: None,
+        min_decryption_version: KeyVersion::FIRST,
+        multi_region: request
+            .multi_region
+            .then(|| MultiRegionState::new(ctx.cluster.region.as_str())),
+    }
+}
+
+/// Checks the key policy of a new key, if its request has one.
+fn check_policy(
+    reader: &mut DecisionReader<'_>,
+    caller: &AuthenticatedCaller,
+    request: &CreateKey,
+    key: &Key,
+) -> ReadOutcome<()> {
+    let Some(policy) = &request.policy else { return Ok(Ok(())) };
+    // The key's tags are not stored yet, but they can determine whether the caller keeps control
+    // of it.
+    let mut details = request.resource_tags();
+    details.push(policy.bypass_detail());
+    let access_request = AccessRequest { details: &details, ..Operation::CreateKey.into() };
+    // The key has no stored policy yet that could be evaluated.
+    let key = Key { has_policy: false, ..key.clone() };
+    or_return!(policy.check_principals_and_lockout(reader, caller, access_request, &key)?);
+    or_return!(policy.check_restrictions(key.id, None));
+    reader.expect_absent(RowTable::KeyPolicies, RowId::key(key.id));
+    Ok(Ok(()))
 }
 
 /// Responds to a `CreateKey` whose client token was used before. A client token creates only one
@@ -420,6 +473,12 @@ fn respond_to_retried_creation(
     let Some(key) = reader.find::<Key>(RowId::key(earlier.created_key))? else {
         return Ok(reader.refuse(event.key(Some(earlier.created_key)), Refusal::KeyNotFound));
     };
+    // A success says that the alias points to the key.
+    if let Some(name) = &request.alias
+        && reader.find::<Alias>(name.row(reader.ctx))?.is_none_or(|alias| alias.key != key.id)
+    {
+        return Ok(reader.refuse(event.key(Some(key.id)), Refusal::IdempotencyMismatch));
+    }
     if hold::usable_version(reader.ctx, &key)?.is_none() {
         return Ok(reader.refuse(event.key(Some(key.id)), Refusal::MaterialHeld { key: key.id }));
     }

@@ -14,8 +14,13 @@ use crate::{
     decision_context::DecisionContext,
     errors::{FieldProblem, Refusal},
     events::{EventDraft, facts},
-    keys::{import::with_import_state, key_for_management, schedule::KeyChange},
-    references::KeyReference,
+    keys::{
+        aliases::{AliasDeletion, start_alias_audit_event},
+        import::with_import_state,
+        key_for_management,
+        schedule::KeyChange,
+    },
+    references::{AliasName, KeyReference},
     rows::{
         Key, KeyImports, KeyOrigin, KeyState, ScheduledDeletion, read::ReadError,
         schedule::days_to_ms, tables::RowId,
@@ -27,6 +32,8 @@ use crate::{
 pub struct ScheduleKeyDeletion {
     key: KeyReference,
     waiting_period_days: u32,
+    /// An alias of the key that is deleted at once.
+    alias: Option<AliasName>,
 }
 
 impl ScheduleKeyDeletion {
@@ -34,15 +41,20 @@ impl ScheduleKeyDeletion {
     pub fn new(key: KeyReference, waiting_period_days: u32) -> Result<Self, Refusal> {
         let (min, max) = (limits::DELETION_DAYS_MIN, limits::DELETION_DAYS_MAX);
         match waiting_period_days {
-            0 => Ok(Self { key, waiting_period_days: max }),
+            0 => Ok(Self { key, waiting_period_days: max, alias: None }),
             waiting_period_days if (min..=max).contains(&waiting_period_days) => {
-                Ok(Self { key, waiting_period_days })
+                Ok(Self { key, waiting_period_days, alias: None })
             }
             _ => {
                 let problem = FieldProblem::OutOfRange { min: min.into(), max: max.into() };
                 Err(Refusal::invalid("pending_window_in_days", problem))
             }
         }
+    }
+
+    /// Also deletes this alias of the key, in the same transaction. An empty name means none.
+    pub fn with_alias(self, name: &str) -> Result<Self, Refusal> {
+        Ok(Self { alias: AliasName::new_optional("alias_name", name)?, ..self })
     }
 }
 
@@ -84,6 +96,10 @@ pub fn schedule_key_deletion(
     {
         return Ok(reader.refuse(event, Refusal::KeyHasReplicas { key: key.id }));
     }
+    let alias = request.alias.as_ref();
+    let alias_deletion =
+        alias.map(|name| AliasDeletion::prepare_with_key(&mut reader, caller, name, &key));
+    let alias_deletion = or_refuse!(reader, event, alias_deletion.transpose()?.transpose());
     let days = request.waiting_period_days;
     let deletion = or_refuse!(reader, event, ctx.period_start()).plus_ms(days_to_ms(days));
     let state = KeyState::PendingDeletion;
@@ -92,15 +108,22 @@ pub fn schedule_key_deletion(
     let change = KeyChange::prepare(&mut reader, &key, after)?;
     let request = ChangeRequest::new(OPERATION)
         .with("key", ctx.cluster.key_arn(key.id))
-        .with("waiting_period_in_days", days);
+        .with("waiting_period_in_days", days)
+        .with_each("alias", alias.map(AliasName::as_str));
     if let Err(refusal) = require_approval(&mut reader, caller, request)? {
         return Ok(reader.refuse(event, refusal));
     }
     let mut writer = reader.finish_reading(proof);
     change.write(&mut writer);
+    if let Some(alias_deletion) = alias_deletion {
+        alias_deletion.write(&mut writer);
+    }
     let arn = ctx.cluster.key_arn(key.id);
     let pending = PendingDeletion { key: key.id, arn, deletion, days };
-    Ok(writer.allow(event.fact(facts::due(deletion)), pending))
+    let alias_event = alias.map(|name| {
+        start_alias_audit_event(caller, Operation::DeleteAlias, name).key(Some(key.id))
+    });
+    Ok(writer.allow(event.fact(facts::due(deletion)), pending).with_events(alias_event))
 }
 
 /// Cancels a key's deletion, and returns its ARN. The key becomes disabled, or pending import if

@@ -148,7 +148,7 @@ mod tests {
     }
 
     fn alias(name: &str, key: KeyId) -> Alias {
-        Alias { name: name.into(), key, created: UnixMillis(1), updated: UnixMillis(1) }
+        Alias::new(name.into(), key, UnixMillis(1))
     }
 
     #[test]

@@ -10,15 +10,18 @@ use strongroom_crypto::KeySpec;
 
 use super::key_for_management;
 use crate::{
-    AuthenticatedCaller, DecisionContext, DecisionOutcome, EventDraft, FieldProblem, Key,
+    AuthenticatedCaller, DecisionContext, DecisionOutcome, EventDraft, FieldProblem, FoundRow, Key,
     ReadError, Refusal, RowId,
-    access::approvals::{ChangeRequest, require_approval},
-    decision::{DecisionReader, or_refuse},
+    access::{
+        approvals::{ChangeRequest, require_approval},
+        rights::CheckedResource,
+    },
+    decision::{DecisionReader, or_refuse, or_return},
     references::KeyReference,
 };
 
 /// The name of the request field, and of the part of a pending change, with the lowest version.
-const VERSION_FIELD: &str = "min_decryption_version";
+pub(super) const VERSION_FIELD: &str = "min_decryption_version";
 
 /// Sets the lowest version of a key that still decrypts, in this region only. A version lower than
 /// before lets the versions in between decrypt again.
@@ -31,16 +34,11 @@ pub fn retire_key_versions(
     const OPERATION: Operation = Operation::RetireKeyVersions;
     let event = EventDraft::by_caller(caller, OPERATION).key(reference.local_key_id(ctx.cluster));
     let mut reader = DecisionReader::for_caller(ctx, caller);
-    let (key, proof) =
-        or_refuse!(reader, event, key_for_management(&mut reader, caller, OPERATION, reference)?);
-    if key.spec != KeySpec::SymmetricDefault {
-        let refusal = Refusal::UnsupportedOperation { key: key.id, operation: OPERATION };
-        return Ok(reader.refuse(event, refusal));
-    }
-    if !(KeyVersion::FIRST..=key.current_version).contains(&min_decryption_version) {
-        let problem = FieldProblem::OutOfRange { min: 1, max: key.current_version.0.into() };
-        return Ok(reader.refuse(event, Refusal::invalid(VERSION_FIELD, problem)));
-    }
+    let (key, proof) = or_refuse!(
+        reader,
+        event,
+        key_for_retirement(&mut reader, caller, reference, min_decryption_version)?
+    );
     if key.min_decryption_version == min_decryption_version {
         return Ok(reader.allow(proof, event, ()));
     }
@@ -52,4 +50,23 @@ pub fn retire_key_versions(
     let mut writer = reader.finish_reading(proof);
     writer.put(RowId::key(key.id), Key { min_decryption_version, ..Key::clone(&key) });
     Ok(writer.allow(event, ()))
+}
+
+/// Finds the key whose versions a request retires, and makes all checks but that for approval.
+pub(super) fn key_for_retirement(
+    reader: &mut DecisionReader<'_>,
+    caller: &AuthenticatedCaller,
+    reference: &KeyReference,
+    min_decryption_version: KeyVersion,
+) -> CheckedResource<FoundRow<Key>> {
+    const OPERATION: Operation = Operation::RetireKeyVersions;
+    let (key, proof) = or_return!(key_for_management(reader, caller, OPERATION, reference)?);
+    if key.spec != KeySpec::SymmetricDefault {
+        return Ok(Err(Refusal::UnsupportedOperation { key: key.id, operation: OPERATION }));
+    }
+    if !(KeyVersion::FIRST..=key.current_version).contains(&min_decryption_version) {
+        let problem = FieldProblem::OutOfRange { min: 1, max: key.current_version.0.into() };
+        return Ok(Err(Refusal::invalid(VERSION_FIELD, problem)));
+    }
+    Ok(Ok((key, proof)))
 }

@@ -48,15 +48,98 @@ pub struct EnableKeyRotation {
 impl EnableKeyRotation {
     /// Validates the rotation period: 90 to 2,560 days, or 0 for the default of 365.
     pub fn new(key: KeyReference, period_days: u32) -> Result<Self, Refusal> {
-        let (min, max) = (limits::ROTATION_DAYS_MIN, limits::ROTATION_DAYS_MAX);
-        match period_days {
-            0 => Ok(Self { key, period_days: limits::ROTATION_DAYS_DEFAULT }),
-            days if (min..=max).contains(&days) => Ok(Self { key, period_days }),
-            _ => {
-                let problem = FieldProblem::OutOfRange { min: min.into(), max: max.into() };
-                Err(Refusal::invalid("rotation_period_in_days", problem))
-            }
+        let period_days = parse_period(period_days)?.unwrap_or(limits::ROTATION_DAYS_DEFAULT);
+        Ok(Self { key, period_days })
+    }
+}
+
+/// The name of the request field, and of the part of a pending change, with the rotation period.
+pub(super) const PERIOD_FIELD: &str = "rotation_period_in_days";
+
+/// Validates a rotation period of 90 to 2,560 days. Returns `None` for 0.
+pub(super) fn parse_period(days: u32) -> Result<Option<u32>, Refusal> {
+    let (min, max) = (limits::ROTATION_DAYS_MIN, limits::ROTATION_DAYS_MAX);
+    if days != 0 && !(min..=max).contains(&days) {
+        let problem = FieldProblem::OutOfRange { min: min.into(), max: max.into() };
+        return Err(Refusal::invalid(PERIOD_FIELD, problem));
+    }
+    Ok((days != 0).then_some(days))
+}
+
+/// A requested setting of automatic rotation: a schedule that starts now, or `None` for off.
+#[derive(Clone, Copy)]
+pub(super) struct RotationSetting(pub(super) Option<RotationSchedule>);
+
+impl RotationSetting {
+    /// Creates the setting for a validated period. `ctx.cluster_time` must be current.
+    pub(super) fn new(ctx: &DecisionContext<'_>, period_days: Option<u32>) -> Self {
+        Self(period_days.map(|period_days| RotationSchedule {
+            period_days,
+            next: ctx.cluster_time.plus_ms(days_to_ms(period_days)),
+        }))
+    }
+
+    /// Returns the operation as which the setting is authorised and audited.
+    pub(super) fn operation(self) -> Operation {
+        if self.0.is_some() { Operation::EnableKeyRotation } else { Operation::DisableKeyRotation }
+    }
+
+    /// Returns the value of `kms:RotationPeriodInDays`.
+    pub(super) fn detail(self) -> Option<RequestDetail<'static>> {
+        let key = strongroom_policy::Key::RotationPeriodInDays;
+        self.0.map(|rotation| RequestDetail::number(key, rotation.period_days))
+    }
+
+    /// Returns the period as an approver reads it.
+    pub(super) fn period_text(self) -> String {
+        self.0.map_or_else(|| "none".to_owned(), |rotation| rotation.period_days.to_string())
+    }
+
+    /// Adds the date of the next rotation to an audit event.
+    pub(super) fn add_to_event(self, event: EventDraft) -> EventDraft {
+        match self.0 {
+            Some(rotation) => event.fact(facts::due(rotation.next)),
+            None => event,
         }
+    }
+
+    /// Builds the event for a setting that is part of another operation's request.
+    pub(super) fn additional_event(self, caller: &AuthenticatedCaller, key: KeyId) -> EventDraft {
+        let event = EventDraft::by_caller(caller, self.operation()).key(Some(key));
+        self.add_to_event(event).parameter(PERIOD_FIELD, &self.period_text())
+    }
+
+    /// Finds the key that gets the setting, and makes all checks but that for approval.
+    pub(super) fn find_key(
+        self,
+        reader: &mut DecisionReader<'_>,
+        caller: &AuthenticatedCaller,
+        reference: &KeyReference,
+    ) -> CheckedResource<FoundRow<Key>> {
+        let detail = self.detail();
+        let access_request =
+            AccessRequest { details: detail.as_slice(), ..self.operation().into() };
+        key_for_rotation(reader, caller, access_request, reference)
+    }
+
+    /// Returns whether `key` has another period, or none.
+    pub(super) fn changes(self, key: &Key) -> bool {
+        key.rotation.map(|present| present.period_days) != self.0.map(|new| new.period_days)
+    }
+
+    /// Returns whether the setting turns off or postpones the rotation of `key`, which needs approval.
+    pub(super) fn weakens(self, key: &Key) -> bool {
+        // A new period counts from now, so even a shorter one can postpone the next rotation.
+        key.rotation.is_some_and(|before| {
+            self.0.is_none_or(|new| new.period_days > before.period_days || new.next > before.next)
+        })
+    }
+
+    /// Returns the row of `key` with this setting.
+    pub(super) fn applied_to(self, ctx: &DecisionContext<'_>, key: Key) -> Key {
+        let multi_region =
+            key.multi_region.clone().map(|regions| regions.with_next_generation(ctx.cluster_time));
+        Key { rotation: self.0, multi_region, ..key }
     }
 }
 
@@ -81,7 +164,7 @@ fn key_for_rotation(
 
 /// Refuses a key that can't rotate in this way. Only symmetric keys rotate, and those with imported
 /// material only on demand.
-fn require_rotation_support(key: &Key, operation: Operation) -> Result<(), Refusal> {
+pub(super) fn require_rotation_support(key: &Key, operation: Operation) -> Result<(), Refusal> {
     // An imported key can't rotate automatically, because only its owner has the next material.
     let is_automatic =
         matches!(operation, Operation::EnableKeyRotation | Operation::DisableKeyRotation);
@@ -99,9 +182,8 @@ pub fn enable_key_rotation(
     caller: &AuthenticatedCaller,
     request: &EnableKeyRotation,
 ) -> Result<DecisionOutcome<()>, ReadError> {
-    let next = ctx.cluster_time.plus_ms(days_to_ms(request.period_days));
-    let rotation = RotationSchedule { period_days: request.period_days, next };
-    set_automatic_rotation(ctx, caller, Operation::EnableKeyRotation, &request.key, Some(rotation))
+    let setting = RotationSetting::new(ctx, Some(request.period_days));
+    set_automatic_rotation(ctx, caller, &request.key, setting)
 }
 
 /// Turns off automatic rotation of a key. Existing versions stay.
@@ -110,7 +192,7 @@ pub fn disable_key_rotation(
     caller: &AuthenticatedCaller,
     reference: &KeyReference,
 ) -> Result<DecisionOutcome<()>, ReadError> {
-    set_automatic_rotation(ctx, caller, Operation::DisableKeyRotation, reference, None)
+    set_automatic_rotation(ctx, caller, reference, RotationSetting(None))
 }
 
 /// Decides `EnableKeyRotation` or `DisableKeyRotation`. Only turning rotation off or postponing it
@@ -118,42 +200,22 @@ pub fn disable_key_rotation(
 fn set_automatic_rotation(
     ctx: &DecisionContext<'_>,
     caller: &AuthenticatedCaller,
-    operation: Operation,
     reference: &KeyReference,
-    rotation: Option<RotationSchedule>,
+    setting: RotationSetting,
 ) -> Result<DecisionOutcome<()>, ReadError> {
+    let operation = setting.operation();
     let event = EventDraft::by_caller(caller, operation).key(reference.local_key_id(ctx.cluster));
     let mut reader = DecisionReader::for_caller(ctx, caller);
-    let period = rotation.map(|rotation| {
-        RequestDetail::number(strongroom_policy::Key::RotationPeriodInDays, rotation.period_days)
-    });
-    let access_request = AccessRequest { details: period.as_slice(), ..operation.into() };
-    let (key, proof) = or_refuse!(
-        reader,
-        event,
-        key_for_rotation(&mut reader, caller, access_request, reference)?
-    );
-    let period = |rotation: Option<RotationSchedule>| rotation.map(|rotation| rotation.period_days);
-    if period(key.rotation) == period(rotation) {
+    let (key, proof) = or_refuse!(reader, event, setting.find_key(&mut reader, caller, reference)?);
+    if !setting.changes(&key) {
         return Ok(reader.allow(proof, event, ()));
     }
-    let event = match rotation {
-        Some(rotation) => event.fact(facts::due(rotation.next)),
-        None => event,
-    };
-    let regions =
-        key.multi_region.clone().map(|regions| regions.with_next_generation(ctx.cluster_time));
-    let after = Key { rotation, multi_region: regions, ..Key::clone(&key) };
-    let change = KeyChange::prepare(&mut reader, &key, after)?;
-    // A new period counts from now, so even a shorter one can postpone the next rotation.
-    let is_weaker = key.rotation.is_some_and(|before| {
-        rotation.is_none_or(|new| new.period_days > before.period_days || new.next > before.next)
-    });
-    let days = period(rotation).map_or_else(|| "none".to_owned(), |days| days.to_string());
+    let event = setting.add_to_event(event);
+    let change = KeyChange::prepare(&mut reader, &key, setting.applied_to(ctx, Key::clone(&key)))?;
     let request = ChangeRequest::new(operation)
         .with("key", ctx.cluster.key_arn(key.id))
-        .with("rotation_period_in_days", days);
-    if !is_weaker {
+        .with(PERIOD_FIELD, setting.period_text());
+    if !setting.weakens(&key) {
         reader.set_approval(ApprovalStatus::NotRequired);
     } else if let Err(refusal) = require_approval(&mut reader, caller, request)? {
         return Ok(reader.refuse(event, refusal));

@@ -169,7 +169,7 @@ fn create_service_key(
     let mut writer = reader.finish_reading(proof);
     let (alias, name) = (service.alias(), service.alias().as_str().to_owned());
     writer.put(row, KeyAliases([name.clone()].into()));
-    writer.put(alias.row(ctx), Alias { name, key: id, created: now, updated: now });
+    writer.put(alias.row(ctx), Alias::new(name, id, now));
     writer.put(RowId::singleton(), services);
     writer.put(RowId::material(id, version), material);
     change.write(&mut writer);

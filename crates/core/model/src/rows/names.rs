@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use strongroom_base::{KeyId, UnixMillis};
+use strongroom_base::{KeyId, UnixMillis, limits};
 use strongroom_store_proto::{self as format, store};
 
 use super::invalid_field;
@@ -19,25 +19,46 @@ pub struct Alias {
     pub created: UnixMillis,
     /// When the alias was last pointed at a key.
     pub updated: UnixMillis,
+    /// The other keys that the alias has pointed to, the most recent one last. They may have been
+    /// deleted since.
+    pub earlier_keys: Vec<KeyId>,
 }
 
 impl Alias {
+    /// Creates the row of an alias that has never been moved.
+    pub(crate) fn new(name: String, key: KeyId, now: UnixMillis) -> Self {
+        Self { name, key, created: now, updated: now, earlier_keys: Vec::new() }
+    }
+
+    /// Returns the earlier keys that the alias has after it is moved to `target`. If there are too
+    /// many, the oldest is forgotten, because AWS's clients expect that an alias can always move.
+    pub(crate) fn earlier_keys_after_move(&self, target: KeyId) -> Vec<KeyId> {
+        let mut keys = self.earlier_keys.clone();
+        keys.push(self.key);
+        keys.retain(|key| *key != target);
+        keys.split_off(keys.len().saturating_sub(limits::EARLIER_KEYS_OF_ALIAS_MAX))
+    }
+
     pub(super) fn encode(&self) -> Vec<u8> {
         format::encode(&store::AliasRow {
             name: self.name.clone(),
             key_id: self.key.as_bytes().to_vec(),
             created_ms: self.created.0,
             updated_ms: self.updated.0,
+            earlier_key_ids: self.earlier_keys.iter().map(|key| key.as_bytes().to_vec()).collect(),
         })
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
         let row: store::AliasRow = format::decode("AliasRow", bytes)?;
+        let earlier_keys =
+            row.earlier_key_ids.iter().map(|id| format::key_id("earlier_key_ids", id));
         Ok(Self {
             name: row.name,
             key: format::key_id("key_id", &row.key_id)?,
             created: UnixMillis(row.created_ms),
             updated: UnixMillis(row.updated_ms),
+            earlier_keys: earlier_keys.collect::<Result<_, _>>()?,
         })
     }
 }

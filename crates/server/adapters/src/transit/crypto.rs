@@ -1,18 +1,21 @@
 //! `encrypt`, `decrypt`, `rewrap` and `datakey`. Each item of a batch is a call of its own.
 
+use std::collections::BTreeSet;
+
 use data_encoding::BASE64;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::Response;
 use serde_json::{Value, json};
+use strongroom_base::KeyId;
 use strongroom_crypto::BlobHeader;
 use strongroom_node::commit::errors;
 use strongroom_operations::Reason;
-use strongroom_server_common::{statuses, transit::to_transit_error};
+use strongroom_server_common::transit::to_transit_error;
 use strongroom_transit::{Batch, Ciphertext, CryptoInput, CryptoItem, CryptoRequest, TransitError};
 use strongroom_wire::v1;
 use tonic::{Code, Status, body::Body};
 
-use super::{TransitCall, invalid};
+use super::{TransitCall, invalid, not_latest_version};
 
 /// How many items of one batch are in progress at a time.
 const CONCURRENT_ITEMS: usize = 32;
@@ -33,8 +36,11 @@ impl TransitCall<'_> {
         if items.iter().all(|(_, item)| item.is_err()) {
             self.who_am_i().await?;
         }
-        let runs =
-            items.into_iter().map(|(reference, item)| self.run_in_batch(alias, reference, item));
+        let keys = items.iter().filter_map(|(_, item)| key_of_ciphertext(item.as_ref().ok()?));
+        let has_several_keys = BTreeSet::from_iter(keys).len() > 1;
+        let runs = items
+            .into_iter()
+            .map(|(reference, item)| self.run_in_batch(alias, reference, item, has_several_keys));
         let results: Vec<Value> =
             stream::iter(Vec::from_iter(runs)).buffered(CONCURRENT_ITEMS).try_collect().await?;
         let status = match results.iter().filter(|result| result.get("error").is_some()).count() {
@@ -46,18 +52,27 @@ impl TransitCall<'_> {
     }
 
     /// Returns the result of an item, or what is wrong with that item. A refusal that is about the
-    /// caller, the key or the cluster fails the whole batch.
+    /// caller, the cluster or the batch's only key fails the whole batch.
     async fn run_in_batch(
         &self,
         alias: &str,
         reference: String,
         item: Result<CryptoItem, TransitError>,
+        has_several_keys: bool,
     ) -> Result<Value, Status> {
         // Behind `DENIAL_LIMIT` too, one item's refusal must not fail the allowed ones.
         let is_about_item = |status: &Status| {
+            let is_about_key = |reason| {
+                matches!(
+                    reason,
+                    Reason::AccessDenied | Reason::KeyDisabled | Reason::KeyStateInvalid
+                )
+            };
+            let reason = errors::decided_reason(status);
             status.code() == Code::InvalidArgument
+                || (has_several_keys && is_about_key(reason))
                 || matches!(
-                    errors::decided_reason(status),
+                    reason,
                     Reason::KeyVersionRetired
                         | Reason::InvalidCiphertext
                         | Reason::IncorrectKey
@@ -132,8 +147,7 @@ impl TransitCall<'_> {
         };
         let version = blob_version(&blob).ok_or_else(|| errors::fault("a blob has no header"))?;
         if item.key_version.is_some_and(|wanted| wanted != version) {
-            let problem = format!("must be 0 or {version}: only the latest version encrypts");
-            return Err(statuses::invalid_argument("key_version", &problem));
+            return Err(not_latest_version("key_version", version));
         }
         let ciphertext = Ciphertext { version, blob }.to_string();
         let mut result = json!({ "ciphertext": ciphertext, "key_version": version });
@@ -142,6 +156,14 @@ impl TransitCall<'_> {
         }
         Ok(result)
     }
+}
+
+/// Returns the key that an item's ciphertext names. After a move of the alias, there are several.
+fn key_of_ciphertext(item: &CryptoItem) -> Option<KeyId> {
+    let (CryptoInput::Decrypt(ciphertext) | CryptoInput::Rewrap(ciphertext)) = &item.input else {
+        return None;
+    };
+    BlobHeader::parse(&ciphertext.blob).ok().map(|header| header.key.key_id)
 }
 
 fn blob_version(blob: &[u8]) -> Option<u32> {

@@ -1,25 +1,29 @@
 //! Creates, reads, lists, rotates, configures and deletes keys by their names, which are aliases.
+//!
+//! A request makes at most one call that changes something, so a refused one has changed nothing.
 
 use http::Response;
 use serde_json::{Map, Value, json};
-use sha2::{Digest as _, Sha256};
+
 use strongroom_node::commit::errors;
-use strongroom_operations::Reason;
+use strongroom_operations::{Operation, Reason};
 use strongroom_server_common::transit::completed_response;
 use strongroom_transit::{KeySettings, name_for_alias};
 use strongroom_wire::v1::{self, KeyMetadata, KeySpec, KeyState};
 use tonic::{Code, Status, body::Body};
 
-use super::TransitCall;
+use super::{TransitCall, not_latest_version};
 
 /// The tag that stands for Vault's setting of the same name.
 const DELETION_ALLOWED_TAG: &str = "deletion_allowed";
 /// The most names in the list of keys, which has no pages.
 const LISTED_KEYS_MAX: usize = 10_000;
-/// A caller's requests to create the same name within one such period share a client token.
-const CREATION_PERIOD_MS: u64 = 600_000;
-/// How often a name can be deleted and created again within that period.
-const CREATIONS_MAX: usize = 32;
+/// The fields of a key's description that need a right of their own, with the look-up for each.
+const OPTIONAL_FIELDS: [(&str, Operation); 3] = [
+    ("keys", Operation::ListKeyRotations),
+    (DELETION_ALLOWED_TAG, Operation::ListResourceTags),
+    ("auto_rotate_period", Operation::GetKeyRotationStatus),
+];
 
 impl TransitCall<'_> {
     /// Returns the symmetric key that an alias points to.
@@ -42,16 +46,19 @@ impl TransitCall<'_> {
         alias: &str,
         settings: &KeySettings,
     ) -> Result<(), Status> {
-        let created = async {
-            let target_key_id = self.create_key_once(name, alias).await?;
-            if settings.rotation_days.is_some_and(|days| days != 0) {
-                self.configure_key(&target_key_id, settings).await?;
-            }
-            let request = v1::CreateAliasRequest { alias_name: alias.to_owned(), target_key_id };
-            self.call::<()>("Keys/CreateAlias", request).await
+        let team = self.who_am_i().await?.team;
+        let tag =
+            (!team.is_empty()).then(|| v1::Tag { tag_key: "team".to_owned(), tag_value: team });
+        // The alias makes retries and races safe, so there is no client token.
+        let request = v1::CreateKeyRequest {
+            description: format!("Created by the transit API as {name}"),
+            tags: Vec::from_iter(tag),
+            alias_name: alias.to_owned(),
+            rotation_period_in_days: settings.rotation_days.unwrap_or(0),
+            ..<_>::default()
         };
-        match created.await {
-            Err(status) if has_reason(&status, Reason::AliasExists) => {
+        match self.call::<()>("Keys/CreateKey", request).await {
+            Err(status) if errors::decided_reason(&status) == Reason::AliasExists => {
                 if self.find_key(alias).await?.key_state() == KeyState::PendingDeletion {
                     let message = format!(
                         "{alias} belongs to a key that is pending deletion: cancel the deletion, \
@@ -65,66 +72,46 @@ impl TransitCall<'_> {
         }
     }
 
-    /// Creates the key for a name, and returns its id. Requests that race or are repeated get the
-    /// same key, because they have the same client token. If their tokens differ, the one that
-    /// loses the alias leaves a key that was never used.
-    async fn create_key_once(&self, name: &str, alias: &str) -> Result<String, Status> {
-        let team = self.who_am_i().await?.team;
-        let tag =
-            (!team.is_empty()).then(|| v1::Tag { tag_key: "team".to_owned(), tag_value: team });
-        let period = self.core.clock.now().0 / CREATION_PERIOD_MS;
-        let mut deleted_key = String::new();
-        for _ in 0..CREATIONS_MAX {
-            let digest = Sha256::digest(format!("{name} {period} {deleted_key}"));
-            let request = v1::CreateKeyRequest {
-                description: format!("Created by the transit API as {name}"),
-                client_token: format!("transit-{}", data_encoding::HEXLOWER.encode(&digest)),
-                tags: Vec::from_iter(tag.clone()),
-                intended_alias: alias.to_owned(),
-                ..<_>::default()
-            };
-            let reply: v1::CreateKeyResponse = self.call("Keys/CreateKey", request).await?;
-            let key = reply.key_metadata.unwrap_or_default();
-            if key.key_state() == KeyState::Enabled {
-                return Ok(key.key_id);
-            }
-            deleted_key = key.key_id;
-        }
-        let message = "this name was created and deleted too often: try again in ten minutes";
-        Err(errors::precondition(Reason::LimitExceeded, message))
-    }
-
     pub(super) async fn configure_key(
         &self,
-        id: &str,
+        alias: &str,
         settings: &KeySettings,
     ) -> Result<(), Status> {
-        let key_id = || id.to_owned();
-        if let Some(min_decryption_version) = settings.min_decryption_version {
-            let request = v1::RetireKeyVersionsRequest { key_id: key_id(), min_decryption_version };
-            self.call::<()>("Keys/RetireKeyVersions", request).await?;
+        let KeyMetadata { key_id, current_version, .. } = self.find_key(alias).await?;
+        if settings.min_encryption_version.is_some_and(|version| version != current_version) {
+            return Err(not_latest_version("min_encryption_version", current_version));
         }
-        match settings.rotation_days {
-            None => {}
-            Some(0) => {
-                let request = v1::DisableKeyRotationRequest { key_id: key_id() };
-                self.call::<()>("Keys/DisableKeyRotation", request).await?;
+        let tags = Vec::from_iter(settings.deletion_allowed.map(|is_allowed| v1::Tag {
+            tag_key: DELETION_ALLOWED_TAG.to_owned(),
+            tag_value: is_allowed.to_string(),
+        }));
+        // A single setting has a call of its own, which also works during an upgrade.
+        match (settings.min_decryption_version, settings.rotation_days, settings.deletion_allowed) {
+            (None, None, None) => Ok(()),
+            (Some(min_decryption_version), None, None) => {
+                let request = v1::RetireKeyVersionsRequest { key_id, min_decryption_version };
+                self.call("Keys/RetireKeyVersions", request).await
             }
-            Some(rotation_period_in_days) => {
-                let request =
-                    v1::EnableKeyRotationRequest { key_id: key_id(), rotation_period_in_days };
-                self.call::<()>("Keys/EnableKeyRotation", request).await?;
+            (None, Some(0), None) => {
+                self.call("Keys/DisableKeyRotation", v1::DisableKeyRotationRequest { key_id }).await
+            }
+            (None, Some(rotation_period_in_days), None) => {
+                let request = v1::EnableKeyRotationRequest { key_id, rotation_period_in_days };
+                self.call("Keys/EnableKeyRotation", request).await
+            }
+            (None, None, Some(_)) => {
+                self.call("Keys/TagResource", v1::TagResourceRequest { key_id, tags }).await
+            }
+            (min_decryption_version, rotation_period_in_days, _) => {
+                let request = v1::ConfigureKeyRequest {
+                    key_id,
+                    min_decryption_version,
+                    rotation_period_in_days,
+                    tags,
+                };
+                self.call("Keys/ConfigureKey", request).await
             }
         }
-        if let Some(is_allowed) = settings.deletion_allowed {
-            let tag = v1::Tag {
-                tag_key: DELETION_ALLOWED_TAG.to_owned(),
-                tag_value: is_allowed.to_string(),
-            };
-            let request = v1::TagResourceRequest { key_id: key_id(), tags: vec![tag] };
-            self.call::<()>("Keys/TagResource", request).await?;
-        }
-        Ok(())
     }
 
     pub(super) async fn rotate_key(&self, alias: &str) -> Result<(), Status> {
@@ -139,11 +126,13 @@ impl TransitCall<'_> {
             let message = "deletion is not allowed for this key: first set deletion_allowed";
             return Err(errors::precondition(Reason::KeyStateInvalid, message));
         }
-        if key.key_state() != KeyState::PendingDeletion {
-            let request = v1::ScheduleKeyDeletionRequest { key_id: key.key_id, ..<_>::default() };
-            self.call::<()>("Keys/ScheduleKeyDeletion", request).await?;
+        let alias_name = alias.to_owned();
+        if key.key_state() == KeyState::PendingDeletion {
+            return self.call("Keys/DeleteAlias", v1::DeleteAliasRequest { alias_name }).await;
         }
-        self.call("Keys/DeleteAlias", v1::DeleteAliasRequest { alias_name: alias.to_owned() }).await
+        let request =
+            v1::ScheduleKeyDeletionRequest { key_id: key.key_id, alias_name, ..<_>::default() };
+        self.call("Keys/ScheduleKeyDeletion", request).await
     }
 
     async fn is_deletion_allowed(&self, key: &KeyMetadata) -> Result<bool, Status> {
@@ -178,11 +167,26 @@ impl TransitCall<'_> {
             let state = key.key_state().as_str_name().trim_start_matches("KEY_STATE_");
             warnings.push(format!("the key can't be used, because its state is {state}"));
         }
-        for (field, value) in [
-            ("keys", self.version_dates(&key).await),
-            (DELETION_ALLOWED_TAG, self.is_deletion_allowed(&key).await.map(Value::from)),
-            ("auto_rotate_period", self.rotation_seconds(&key).await),
-        ] {
+        // A denied look-up would leave an audit event, which people's alerts watch for.
+        let look_ups = Vec::from(OPTIONAL_FIELDS.map(|(_, operation)| v1::LookUp {
+            operation: operation.to_string(),
+            key_id: key.key_id.clone(),
+            ..<_>::default()
+        }));
+        let rights: v1::CheckOwnRightsResponse =
+            self.call("Iam/CheckOwnRights", v1::CheckOwnRightsRequest { look_ups }).await?;
+        for ((field, operation), is_denied) in OPTIONAL_FIELDS.into_iter().zip(rights.denied) {
+            if is_denied {
+                warnings.push(format!("{field} is left out: it needs kms:{operation}"));
+                continue;
+            }
+            let value = match operation {
+                Operation::ListKeyRotations => self.version_dates(&key).await,
+                Operation::ListResourceTags => {
+                    self.is_deletion_allowed(&key).await.map(Value::from)
+                }
+                _ => self.rotation_seconds(&key).await,
+            };
             match value {
                 Ok(value) => data[field] = value,
                 Err(status)
@@ -254,8 +258,4 @@ impl TransitCall<'_> {
         names.sort_unstable();
         Ok(self.response(200, json!({ "keys": names }), &[]))
     }
-}
-
-fn has_reason(status: &Status, reason: Reason) -> bool {
-    errors::decided_reason(status) == reason
 }

@@ -9,7 +9,7 @@ use tonic::Status;
 
 async fn schedule(by: &Caller, key_id: &str) -> Result<(), Status> {
     let (key_id, pending_window_in_days) = (key_id.to_owned(), 7);
-    let request = ScheduleKeyDeletionRequest { key_id, pending_window_in_days };
+    let request = ScheduleKeyDeletionRequest { key_id, pending_window_in_days, ..<_>::default() };
     by.keys().schedule_key_deletion(request).await.map(drop)
 }
 

@@ -90,7 +90,11 @@ async fn a_key_is_rotated_when_its_period_has_passed() {
 async fn a_key_is_deleted_no_sooner_than_a_day_after_the_announcement() {
     let site = Site::new("deletion-period").await;
     let key_id = site.key_id().await;
-    let request = ScheduleKeyDeletionRequest { key_id: key_id.clone(), pending_window_in_days: 7 };
+    let request = ScheduleKeyDeletionRequest {
+        key_id: key_id.clone(),
+        pending_window_in_days: 7,
+        ..<_>::default()
+    };
     site.call(request).await.unwrap();
     let describe = async || site.call(DescribeKeyRequest { key_id: key_id.clone() }).await;
     let first_date = describe().await.unwrap().key_metadata.unwrap().deletion_date_ms;

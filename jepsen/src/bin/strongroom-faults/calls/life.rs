@@ -144,6 +144,7 @@ impl RecordingClient {
                 let request = ScheduleKeyDeletionRequest {
                     key_id: key.to_owned(),
                     pending_window_in_days: WAITING_DAYS,
+                    ..<_>::default()
                 };
                 caller.keys().schedule_key_deletion(request_with_id(id, request)).await?;
                 Ok((EdnValue::Nil, ()))

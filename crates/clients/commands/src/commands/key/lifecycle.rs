@@ -114,7 +114,11 @@ pub(crate) async fn run(
     match command {
         KeyLifecycleCommand::ScheduleDeletion { key_id, duration } => {
             let days = duration.unwrap_or(limits::DELETION_DAYS_MAX);
-            let request = ScheduleKeyDeletionRequest { key_id, pending_window_in_days: days };
+            let request = ScheduleKeyDeletionRequest {
+                key_id,
+                pending_window_in_days: days,
+                ..<_>::default()
+            };
             let call = client.schedule_key_deletion(request);
             print_scheduled_key_deletion(
                 *output,

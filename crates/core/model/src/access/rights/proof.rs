@@ -36,6 +36,14 @@ impl AccessProof {
             (None, _) => !event.has_caller(),
             // A service's first request for its key creates the key.
             (Some(Operation::GetServiceKey), Operation::CreateServiceKey) => true,
+            // Each setting is checked as the operation that changes it alone.
+            (Some(checked), Operation::ConfigureKey) => matches!(
+                checked,
+                Operation::RetireKeyVersions
+                    | Operation::EnableKeyRotation
+                    | Operation::DisableKeyRotation
+                    | Operation::TagResource
+            ),
             (Some(checked), recorded) => checked == recorded,
         }
     }

@@ -105,7 +105,8 @@ impl PropertySet {
     }
 
     /// Adds the key that an alias points to, as a property for the journal of changes.
-    pub(super) fn add_alias(&mut self, Alias { name, key, created: _, updated: _ }: &Alias) {
+    pub(super) fn add_alias(&mut self, alias: &Alias) {
+        let Alias { name, key, created: _, updated: _, earlier_keys: _ } = alias;
         self.current_object.clone_from(name);
         self.set(JournalProperty::AliasTarget, key);
     }

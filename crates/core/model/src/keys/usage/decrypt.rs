@@ -23,7 +23,7 @@ use crate::{
     errors::{FieldProblem, Refusal},
     events::EventDraft,
     references::KeyReference,
-    rows::{cluster::ClusterInfo, read::ReadError},
+    rows::{Alias, cluster::ClusterInfo, read::ReadError},
 };
 
 /// A validated request to decrypt one ciphertext.
@@ -39,6 +39,8 @@ pub struct DecryptRequest {
     algorithm: EncryptionAlgorithm,
     /// Whether the request is only checked, without returning the plaintext.
     dry_run: bool,
+    /// Whether the ciphertext may also belong to an earlier key of the alias in `key`.
+    opens_earlier_keys: bool,
 }
 
 impl DecryptRequest {
@@ -51,14 +53,21 @@ impl DecryptRequest {
     ) -> Result<Self, Refusal> {
         let blob = validate_blob("ciphertext_blob", blob)?;
         let algorithm = EncryptionAlgorithm::SymmetricDefault;
-        Ok(Self { blob, context, key, algorithm, dry_run: false })
+        Ok(Self { blob, context, key, algorithm, dry_run: false, opens_earlier_keys: false })
     }
 
     /// Creates a dry run without a ciphertext, which checks only the caller's permission and the
     /// key. It never yields a plaintext.
     pub fn without_ciphertext(context: Arc<Context>, key: KeyReference) -> Self {
         let algorithm = EncryptionAlgorithm::SymmetricDefault;
-        Self { blob: Vec::new(), context, key: Some(key), algorithm, dry_run: true }
+        Self {
+            blob: Vec::new(),
+            context,
+            key: Some(key),
+            algorithm,
+            dry_run: true,
+            opens_earlier_keys: false,
+        }
     }
 
     /// Returns whether the ciphertext should have a header that names its key, as symmetric ones do
@@ -89,6 +98,37 @@ impl DecryptRequest {
     #[must_use]
     pub fn dry_run(self, dry_run: bool) -> Self {
         Self { dry_run, ..self }
+    }
+
+    /// Sets whether the ciphertext may also belong to a key that the request's alias pointed to
+    /// earlier. The transit API allows that, and AWS KMS does not.
+    #[must_use]
+    pub fn opening_earlier_keys(self, opens_earlier_keys: bool) -> Self {
+        Self { opens_earlier_keys, ..self }
+    }
+
+    /// Returns the request's alias, if the request decrypts with one of its earlier keys.
+    fn former_alias(&self, reader: &mut DecisionReader<'_>) -> Result<Option<&str>, ReadError> {
+        let (true, Some(KeyReference::Alias(name))) = (self.opens_earlier_keys, &self.key) else {
+            return Ok(None);
+        };
+        let Some(header) = self.header() else { return Ok(None) };
+        let alias = reader.find::<Alias>(name.row(reader.ctx))?;
+        let is_earlier = alias.is_some_and(|alias| alias.earlier_keys.contains(&header.key.key_id));
+        Ok(is_earlier.then(|| name.as_str()))
+    }
+
+    /// Notes in an audit event under which alias an earlier key was asked for. The parameter is not
+    /// `alias_name`, because readers of the log take that for `kms:RequestAlias`.
+    pub(super) fn add_former_alias(
+        &self,
+        reader: &mut DecisionReader<'_>,
+        event: EventDraft,
+    ) -> Result<EventDraft, ReadError> {
+        Ok(match self.former_alias(reader)? {
+            Some(alias) => event.parameter("former_alias", alias),
+            None => event,
+        })
     }
 
     /// Returns the blob's header, which names its key and version, if it has a valid one.
@@ -176,6 +216,7 @@ pub fn decrypt(
         .key(request.key_id(ctx.cluster))
         .context(&request.context);
     let mut reader = DecisionReader::for_caller(ctx, caller);
+    let event = request.add_former_alias(&mut reader, event)?;
     match decrypt_one(&mut reader, caller, Operation::Decrypt, request)? {
         Ok((decrypted, proof)) => {
             let event = event.version(decrypted.key.version);
@@ -235,14 +276,12 @@ pub(super) fn find_decryption_key(
             find_usable_key_even_if_held(reader, caller, access_request, key)
         }
         expected => {
+            // An earlier key is checked as if the request named none. Otherwise a right that rests
+            // on the alias would outlast its move.
+            let is_earlier_key = request.former_alias(reader)?.is_some();
+            let expected = expected.as_ref().filter(|_| !is_earlier_key);
             let header = request.header();
-            find_usable_key_for_blob(
-                reader,
-                caller,
-                access_request,
-                header.as_ref(),
-                expected.as_ref(),
-            )
+            find_usable_key_for_blob(reader, caller, access_request, header.as_ref(), expected)
         }
     }
 }

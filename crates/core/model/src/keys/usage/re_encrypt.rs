@@ -114,6 +114,7 @@ pub fn re_encrypt(
     if let Some(source) = source {
         event = event.fact(facts::source_key(source));
     }
+    let event = request.source.add_former_alias(&mut reader, event)?;
     let mut from = EventItemDraft::new(source, request.source.context());
     let mut to = EventItemDraft::new(destination, &request.destination_context);
     let source_key = match source_key {

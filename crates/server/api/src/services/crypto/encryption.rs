@@ -7,9 +7,10 @@ use strongroom_model::{
     EncryptBatchRequest, EncryptRequest, EncryptionResult, ReEncryptRequest,
 };
 use strongroom_node::commit::caller::UnverifiedCaller;
+use strongroom_server_common::transit::OpenEarlierKeys;
 use strongroom_wire::v1;
-use tonic::Status;
 use zeroize::Zeroize as _;
+use tonic::{Extensions, Status};
 
 use super::{CryptoService, enum_to_wire, expose_in_response, item_error, run_key_operation};
 use crate::services::{
@@ -129,10 +130,11 @@ impl CryptoService {
     /// Handles `Decrypt`: decrypts a caller's ciphertext with a KMS key.
     pub(super) async fn decrypt(
         &self,
-        caller: UnverifiedCaller,
+        (caller, extensions): (UnverifiedCaller, Extensions),
         request: v1::DecryptRequest,
     ) -> Result<v1::DecryptResponse, HandlerError> {
-        let validated = parse_decrypt_request(request)?;
+        let validated = parse_decrypt_request(request)?
+            .opening_earlier_keys(extensions.get::<OpenEarlierKeys>().is_some());
         let done = run_key_operation(&self.core, caller, validated.is_slow(), move |ctx, by, _| {
             model::decrypt(ctx, by, &validated)
         })
@@ -168,7 +170,7 @@ impl CryptoService {
     /// plaintext never leaves the node.
     pub(super) async fn re_encrypt(
         &self,
-        caller: UnverifiedCaller,
+        (caller, extensions): (UnverifiedCaller, Extensions),
         request: v1::ReEncryptRequest,
     ) -> Result<v1::ReEncryptResponse, HandlerError> {
         let from_context =
@@ -192,7 +194,8 @@ impl CryptoService {
             "destination_encryption_context",
             request.destination_encryption_context,
         )?;
-        let validated = ReEncryptRequest::new(source?, destination, to_context)
+        let source = source?.opening_earlier_keys(extensions.get::<OpenEarlierKeys>().is_some());
+        let validated = ReEncryptRequest::new(source, destination, to_context)
             .with_algorithm(to)?
             .dry_run(request.dry_run);
         let done =

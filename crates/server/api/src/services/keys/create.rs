@@ -25,7 +25,7 @@ use crate::services::{
 };
 
 impl KeysService {
-    /// Handles `CreateKey`: creates a KMS key, optionally with a key policy and tags.
+    /// Handles `CreateKey`: creates a KMS key, optionally with a key policy, tags and an alias.
     pub(super) async fn create_key(
         &self,
         caller: UnverifiedCaller,
@@ -53,6 +53,8 @@ impl KeysService {
         )
         .and_then(|validated| validated.with_origin(&request.origin))
         .and_then(|validated| validated.with_multi_region(request.multi_region))
+        .and_then(|validated| validated.with_alias(&request.alias_name))
+        .and_then(|validated| validated.with_rotation(request.rotation_period_in_days))
         .and_then(|validated| validated.with_intended_alias(&request.intended_alias))?
         .with_tags(parse_tags(request.tags)?)
         .with_lockout_check_bypass(request.bypass_policy_lockout_safety_check);
@@ -76,6 +78,7 @@ impl KeysService {
         Ok(v1::CreateKeyResponse {
             key_metadata: Some(key_metadata(&view)),
             advice: access::policy_advice(&self.core, view.id, policy.as_ref()),
+            alias_name: request.alias_name,
         })
     }
 }

@@ -4,17 +4,20 @@ use strongroom_audit::Operation;
 use strongroom_base::{KeyVersion, limits};
 use strongroom_jobs::regions;
 use strongroom_model::{self as model, EnableKeyRotation, ListKeyRotations, ScheduleKeyDeletion};
-use strongroom_node::commit::{
-    attempt::{RequestEffect, commit, read},
-    caller::UnverifiedCaller,
-    errors,
+use strongroom_node::{
+    commit::{
+        attempt::{RequestEffect, commit, read},
+        caller::UnverifiedCaller,
+        errors,
+    },
+    membership::migration,
 };
 use strongroom_operations::Reason;
 use strongroom_wire::v1;
 
 use super::KeysService;
 use crate::services::{
-    convert::{parse_key, parse_managed_key, parse_page_limit},
+    convert::{parse_key, parse_managed_key, parse_page_limit, parse_tags},
     handler::HandlerError,
     keys::imports,
     markers::MarkerCodec,
@@ -31,7 +34,8 @@ impl KeysService {
     ) -> Result<v1::ScheduleKeyDeletionResponse, HandlerError> {
         let core = &self.core;
         let validated = parse_managed_key("key_id", &request.key_id)?;
-        let validated = ScheduleKeyDeletion::new(validated, request.pending_window_in_days)?;
+        let validated = ScheduleKeyDeletion::new(validated, request.pending_window_in_days)?
+            .with_alias(&request.alias_name)?;
         let schedule = async || {
             commit(core, &caller, RequestEffect::Schedule, |ctx, by, _| {
                 model::schedule_key_deletion(ctx, by, &validated)
@@ -169,6 +173,26 @@ impl KeysService {
         })
         .await?;
         Ok(v1::RetireKeyVersionsResponse { unchanged: caller.changed_nothing() })
+    }
+
+    /// Handles `ConfigureKey`: changes several settings of a key in one transaction.
+    pub(super) async fn configure_key(
+        &self,
+        caller: UnverifiedCaller,
+        request: v1::ConfigureKeyRequest,
+    ) -> Result<v1::ConfigureKeyResponse, HandlerError> {
+        migration::require_newest_version(&self.core)?;
+        let validated = model::ConfigureKey::new(
+            parse_managed_key("key_id", &request.key_id)?,
+            request.min_decryption_version.map(KeyVersion),
+            request.rotation_period_in_days,
+            parse_tags(request.tags)?,
+        )?;
+        commit(&self.core, &caller, RequestEffect::Create, |ctx, by, _| {
+            model::configure_key(ctx, by, &validated)
+        })
+        .await?;
+        Ok(v1::ConfigureKeyResponse { unchanged: caller.changed_nothing() })
     }
 
     /// Handles `ListKeyRotations`: returns a page of a key's versions, with when each was created

@@ -213,6 +213,7 @@ fn alias_list_entry(view: AliasView) -> v1::AliasListEntry {
         target_key_id: view.key.to_string(),
         created_ms: view.created.0,
         last_updated_ms: view.updated.0,
+        earlier_key_ids: view.earlier_keys.iter().map(ToString::to_string).collect(),
     }
 }
 

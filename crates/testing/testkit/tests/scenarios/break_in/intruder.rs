@@ -159,12 +159,14 @@ mod extended {
         });
         // The first is recorded as `CreateServiceKey`. Only a node of another region can send the second.
         // The third always waits for a second person, so the intruder can only ask for it. The
-        // fourth changes only a cluster that was migrated.
+        // fourth changes only a cluster that was migrated. No command sends the fifth, which the
+        // scenarios of `transit` undo.
         let expected = [
             Operation::GetServiceKey,
             Operation::SynchronizeMultiRegionKey,
             Operation::SetApprovalRule,
             Operation::AcceptMigration,
+            Operation::ConfigureKey,
         ];
         assert_eq!(Vec::from_iter(missing.copied()), expected);
         stage.finish().await;

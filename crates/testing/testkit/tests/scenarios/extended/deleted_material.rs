@@ -95,7 +95,11 @@ async fn the_sealed_material_of_a_deleted_key_leaves_every_file() {
     let alive = found(&cluster, &scanner).await;
     assert!(alive.iter().all(|found| *found >= canaries.len()), "the scan is blind: {alive:?}");
 
-    let request = ScheduleKeyDeletionRequest { key_id: key_id.clone(), pending_window_in_days: 7 };
+    let request = ScheduleKeyDeletionRequest {
+        key_id: key_id.clone(),
+        pending_window_in_days: 7,
+        ..<_>::default()
+    };
     let scheduled = administrator().keys().schedule_key_deletion(request).await;
     let scheduled = scheduled.explain("ScheduleKeyDeletion").unwrap().into_inner();
     assert_eq!(scheduled.key_last_usage.as_ref().unwrap().operation, "Encrypt");
