@@ -13,7 +13,7 @@
 //!    it.
 //!
 //! A bucket needs no policy. If its policy does not name the caller, the identity-based policies
-//! decide.
+//! decide. They also decide about the [waiver](WAIVER_ACTION), which a key policy can only deny.
 
 use crate::{
     actions::{Action, ActionResourceType},
@@ -24,6 +24,7 @@ use crate::{
     grant::Grant,
     principal::{PolicyCaller, PrincipalMatch, arn_account},
     values::ConditionValues,
+    waiver::WAIVER_ACTION,
 };
 
 /// A policy document together with the name that explanations show for it.
@@ -96,8 +97,9 @@ fn try_decide<'a>(
     if caller.has_identity() {
         caller_results.identity_allow = evaluate_layer(PolicyLayer::Identity, policies.identity)?;
         if let Some(boundary) = policies.boundary {
-            caller_results.boundary_allows =
-                evaluate_layer(PolicyLayer::Boundary, &[boundary])?.is_some();
+            caller_results.boundary_allows = evaluate_layer(PolicyLayer::Boundary, &[boundary])?
+                .is_some()
+                || (request.action == WAIVER_ACTION && boundary.document.is_team_policy);
         }
         if !policies.session.is_empty() {
             caller_results.session_allows =
@@ -208,6 +210,7 @@ impl<'a> CallerPolicyResults<'a> {
 /// Whether the resource allows nothing unless its own policy does. An alias has no policy.
 fn needs_resource_policy(request: &PolicyRequest<'_>) -> bool {
     match request.action.resource() {
+        _ if request.action == WAIVER_ACTION => false,
         ActionResourceType::Key | ActionResourceType::Role => true,
         ActionResourceType::AliasAndKey => {
             let name = request.resource.splitn(6, ':').nth(5).unwrap_or_default();

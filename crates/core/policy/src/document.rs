@@ -85,6 +85,8 @@ pub struct PolicyDocument {
     pub(crate) size: usize,
     /// Whether `${…}` denotes a policy variable in this document.
     pub(crate) has_variables: bool,
+    /// Whether this is a team's policy, which lets the [waiver](crate::WAIVER_ACTION) through.
+    pub(crate) is_team_policy: bool,
 }
 
 impl PolicyDocument {

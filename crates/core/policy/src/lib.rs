@@ -112,6 +112,7 @@ mod team;
 mod text;
 mod trace;
 mod values;
+mod waiver;
 
 pub use access_paths::{
     AccessFact, PathOrigin, PolicyAccessPath, TracedAccessPath, find_access_paths,
@@ -133,7 +134,9 @@ pub use lint::{
 };
 pub use lockout::{KeyPolicyLockout, check_key_policy_lockout};
 pub use managed::{BuiltInPolicy, MANAGED, default_key_policy};
-pub use migration::{AccessGain, gains_from_extended_names, gains_from_iam_permissions};
+pub use migration::{
+    AccessGain, gains_from_extended_names, gains_from_iam_permissions, gains_from_waiver,
+};
 pub use narrow::{NarrowedStatement, SourceStatement};
 pub use principal::PolicyCaller;
 pub use providers::IneffectiveProviderName;
@@ -141,3 +144,4 @@ pub use reused_names::with_principal_ids;
 pub use team::{SharedKeyActions, Team, TeamBoundary, TeamPolicyEditError};
 pub use trace::{StatementMatch, StatementTrace, explain_denial, trace_statements};
 pub use values::{ConditionValue, ConditionValues};
+pub use waiver::{WAIVER_ACTION, find_waiving_statement};

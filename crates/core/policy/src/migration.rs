@@ -14,6 +14,7 @@ use crate::{
     },
     providers::{claim_of, provider_name},
     text::PolicyPattern,
+    waiver::WAIVER_ACTION,
 };
 
 /// The maximum number of actions that one description lists.
@@ -49,6 +50,21 @@ pub fn gains_from_iam_permissions(document: &PolicyDocument) -> Vec<AccessGain> 
         (!actions.is_empty()).then(|| AccessGain {
             statement: index,
             description: format!("{verb} {}", format_actions(&actions)),
+        })
+    };
+    document.statements.iter().enumerate().filter_map(gain).collect()
+}
+
+/// Returns the statements that spell out the waiver. Releases up to 0.12.0 accepted that name, and
+/// ignored it.
+#[must_use]
+pub fn gains_from_waiver(document: &PolicyDocument) -> Vec<AccessGain> {
+    let gain = |(index, statement): (usize, &Statement)| {
+        let is_gain =
+            statement.effect == Effect::Allow && statement.actions.contains(WAIVER_ACTION);
+        is_gain.then(|| AccessGain {
+            statement: index,
+            description: format!("begins to allow `{WAIVER_ACTION}`"),
         })
     };
     document.statements.iter().enumerate().filter_map(gain).collect()

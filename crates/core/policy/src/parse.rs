@@ -80,11 +80,20 @@ impl PolicyDocument {
             check_unique_sids(kind, &statements)?;
             Ok(statements)
         });
-        let statements = statements.map_err(|error| error.within("Statement"))?;
+        let mut statements = statements.map_err(|error| error.within("Statement"))?;
+        let is_team_policy = crate::waiver::restrict_statements(kind, &mut statements);
         let actions =
             statements.iter().fold(ActionSet::default(), |all, one| all.union(one.actions));
         let id = id.map(Into::into);
-        Ok(Self { kind, id, statements: statements.into(), actions, size, has_variables })
+        Ok(Self {
+            kind,
+            id,
+            statements: statements.into(),
+            actions,
+            size,
+            has_variables,
+            is_team_policy,
+        })
     }
 }
 

@@ -517,4 +517,7 @@ actions! {
     KmipRegister = "kmip:Register": Write, Any [];
     KmipRevoke = "kmip:Revoke": Write, Any [];
     KmipSetAttribute = "kmip:SetAttribute": Write, Any [];
+
+    ManageKeysWithoutApproval = "strongroom:ManageKeysWithoutApproval":
+        PermissionsManagement, AliasAndKey [CALL];
 }

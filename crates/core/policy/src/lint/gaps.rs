@@ -81,7 +81,12 @@ pub(super) fn find_restriction_gap(
     if let Some(gap) = find_gap_in_actions(document, statement) {
         return Some(gap);
     }
-    let decided = |action: &Action| can_deny(document.kind, *action);
+    // `strongroom:*` on a key must not pass for a restriction only because it includes the waiver.
+    let is_waiver_meant = crate::waiver::is_spelt_out(&statement.action_patterns)
+        || statement.actions.iter().all(|action| action == crate::WAIVER_ACTION);
+    let decided = |action: &Action| {
+        can_deny(document.kind, *action) && (*action != crate::WAIVER_ACTION || is_waiver_meant)
+    };
     let actions: ActionSet = statement.actions.iter().filter(decided).collect();
     match statement.effect {
         // Statements about other AWS services neither allow nor deny anything.

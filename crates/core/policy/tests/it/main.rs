@@ -9,3 +9,4 @@ mod managed;
 mod manual;
 mod rules;
 mod second;
+mod waiver;
