@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use strongroom_operations::{AuditEventKind, Operation};
+use strongroom_policy::WAIVER_ACTION;
 
 use crate::{Calls, credentials::is_unavailable, names, optional, v1::*};
 
@@ -80,8 +81,9 @@ pub fn short_action(action: &str) -> String {
 /// does changing it.
 #[must_use]
 pub fn is_use(action: &str) -> bool {
-    Operation::from_name(&short_action(action))
-        .is_none_or(|known| known.kind() == AuditEventKind::Use)
+    action != WAIVER_ACTION.name()
+        && Operation::from_name(&short_action(action))
+            .is_none_or(|known| known.kind() == AuditEventKind::Use)
 }
 
 /// Says in a few words why a user can't authenticate, if that is known.

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 use serde_json::Value;
 use strongroom_base::PrincipalId;
+use strongroom_policy::WAIVER_ACTION;
 
 use crate::{
     Calls,
@@ -30,6 +31,8 @@ pub struct KeyUser {
     pub assumed_by: BTreeSet<String>,
     /// Each step with which it can get further operations, with those operations.
     pub steps: BTreeMap<String, Vec<String>>,
+    /// The statements by which it manages the key's aliases and deletion without a second person.
+    pub without_approval: BTreeSet<String>,
     /// Whether the user is an administrator, who can give anybody this access.
     pub is_administrator: bool,
     /// Why the user can't call at present, if that is known: it "is locked out", for example.
@@ -65,8 +68,7 @@ pub async fn page<C: Calls>(
     if !page.hidden_key_ids.is_empty() {
         return Err(C::refusal(format!("you may not list the users of this key: {REQUIREMENT}")));
     }
-    let is_listed =
-        |user: &KeyUser| !user.ways.is_empty() || !user.steps.is_empty() || user.is_administrator;
+    let is_listed = |user: &KeyUser| user.can_get_access() || !user.without_approval.is_empty();
     let mut users: Vec<_> = page.principals.iter().map(KeyUser::from).filter(is_listed).collect();
     if page.next_marker.is_empty() {
         users.extend(named_sessions_and_services(calls, key).await?);
@@ -78,6 +80,14 @@ pub async fn page<C: Calls>(
         needs_approval: page.needs_approval,
         next_marker: page.next_marker,
     })
+}
+
+impl KeyUser {
+    /// Whether it can use the key, at once or after one step.
+    #[must_use]
+    pub fn can_get_access(&self) -> bool {
+        !self.ways.is_empty() || !self.steps.is_empty() || self.is_administrator
+    }
 }
 
 impl From<&PrincipalAccess> for KeyUser {
@@ -92,6 +102,9 @@ impl From<&PrincipalAccess> for KeyUser {
         };
         // Named sessions get entries of their own.
         for path in principal.paths.iter().filter(|path| path.session_name.is_empty()) {
+            if path.actions.iter().any(|action| action == WAIVER_ACTION.name()) {
+                user.without_approval.insert(path.description.clone());
+            }
             for action in path.actions.iter().filter(|action| is_use(action)) {
                 let entry = match path.step.is_empty() {
                     true => user.ways.entry(path.description.clone()),

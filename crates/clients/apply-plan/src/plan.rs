@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::Context as _;
 use strongroom_admin_workflows::{Calls, changes, unmatched, v1::*};
-use strongroom_base::fields::RISK_ALL_KEYS;
+use strongroom_base::fields::{RISK_ALL_KEYS, RISK_OWN_KEYS};
 use strongroom_policy::{ArnScope, PolicyDocument, Team};
 
 use crate::{
@@ -96,8 +96,10 @@ impl<'a, H: ApplyHost> ApplyPlan<'a, H> {
         self.plan_audit_settings(cluster).await?;
         let sets_schedule = self.plan_backup_schedule(cluster).await?;
         let risks = self.compare_risks(cluster, sets_schedule).await?;
-        // This acceptance names the users of its moment, so it must follow those of the file.
-        let (late_risks, risks) = risks.into_iter().partition(|risk| risk.risk_id == RISK_ALL_KEYS);
+        // These acceptances name the users of their moment, so they must follow those of the file.
+        let (late_risks, risks) = risks
+            .into_iter()
+            .partition(|risk| [RISK_ALL_KEYS, RISK_OWN_KEYS].contains(&risk.risk_id.as_str()));
         self.plan_risks(risks);
         self.plan_access().await?;
         self.plan_keys().await?;

@@ -7,6 +7,7 @@
 //! supersedes an attempt in progress.
 
 pub(crate) mod access_keys;
+pub(crate) mod approval_queue;
 pub(crate) mod approvals;
 pub(crate) mod certificates;
 pub(crate) mod creation;
@@ -29,6 +30,7 @@ pub(crate) mod teams;
 pub(crate) mod tokens;
 pub(crate) mod trust;
 pub(crate) mod users;
+pub(crate) mod waiver;
 
 use std::{net::IpAddr, sync::Arc};
 

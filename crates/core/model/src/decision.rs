@@ -9,7 +9,7 @@ use std::{mem, sync::Arc};
 
 use strongroom_base::{
     AuditSequence, BarrierEpoch, ChangeId, KeyId, LogIndex, MaterialId, PrincipalId, Revision,
-    UnixMillis,
+    UnixMillis, fields::WAIVER_PARAMETER,
 };
 use strongroom_crypto::KeyMaterial;
 use strongroom_store_proto::store::{AuditStep, EpochKind, JournalPart, PlainName};
@@ -257,6 +257,8 @@ pub(crate) enum ApprovalStatus {
     /// The change needs no approval. The row changes add or remove another pending change, which
     /// does.
     NotRequiredWithWrites(Vec<RowChange>),
+    /// The change needs no approval, because these statements give the caller the waiver for it.
+    Waived(String),
 }
 
 impl<'a> DecisionReader<'a> {
@@ -470,6 +472,10 @@ impl<'a> DecisionReader<'a> {
         (writer.is_approval_checked, writer.approved) = match approval {
             ApprovalStatus::Unchecked | ApprovalStatus::Pending(..) => (false, None),
             ApprovalStatus::NotRequired => (true, None),
+            ApprovalStatus::Waived(statements) => {
+                writer.waived_by = Some(statements);
+                (true, None)
+            }
             ApprovalStatus::NotRequiredWithWrites(writes) => {
                 writer.writes = writes;
                 (true, None)
@@ -544,6 +550,8 @@ pub(crate) struct DecisionWriter {
     /// The pending change whose approval this decision consumes, and who approved it, for the audit
     /// event.
     approved: Option<(ChangeId, Approver)>,
+    /// The statements that waive the second person for this change, for the audit event.
+    waived_by: Option<String>,
 }
 
 impl DecisionWriter {
@@ -571,6 +579,7 @@ impl DecisionWriter {
             plain_writes,
             is_approval_checked: true,
             approved: None,
+            waived_by: None,
         }
     }
 
@@ -629,6 +638,10 @@ impl DecisionWriter {
             self.proof,
             event.operation()
         );
+        let event = match &self.waived_by {
+            Some(statements) => event.parameter(WAIVER_PARAMETER, statements),
+            None => event,
+        };
         let event = match self.target_name(&event) {
             Some(name) => event.parameter("target", &name),
             None => event,

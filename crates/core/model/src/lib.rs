@@ -48,6 +48,7 @@ pub use crate::review::effective::{
     AccessQuery, AccessReview, AccessSource, CredentialStatus, EffectivePath, ReviewedPrincipal,
 };
 pub use crate::review::own_rights::would_deny_read;
+pub use crate::review::waiver_holders::{WaiverHolder, find_waiver_holder};
 pub use crate::review::{
     GrantSearch, HolderView, KeyUserSearch, KeyUserView, ListRows, PolicyOrGroupSearch,
 };
@@ -64,6 +65,7 @@ pub use access::access_keys::{
     AccessKeyView, add_access_key, create_access_key, delete_access_key, get_access_key,
     list_access_keys, parse_access_key_id, record_access_key_uses, set_access_key_active,
 };
+pub use access::approval_queue::{is_any_share_used_up, reject_changes_of_author};
 pub use access::approvals::{
     ApprovalsView, approve_change, parse_approval_rule, pending_changes, reject_change,
     set_approval_rule,

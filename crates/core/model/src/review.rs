@@ -9,6 +9,7 @@ pub(crate) mod own_rights;
 mod reviewed_key;
 mod steps;
 mod visibility;
+pub(crate) mod waiver_holders;
 
 use std::sync::Arc;
 

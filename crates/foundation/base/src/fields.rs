@@ -198,6 +198,11 @@ pub const RISK_NO_BACKUPS: &str = "backups";
 pub const RISK_NEW_KEYS: &str = "new-keys";
 /// The id of the risk that somebody can use every key. Its acceptance names those people.
 pub const RISK_ALL_KEYS: &str = "all-keys";
+/// The id of the risk that somebody can manage every key without a second person. Its acceptance
+/// names those people.
+pub const RISK_OWN_KEYS: &str = "own-keys";
+/// The parameter of an audit event that names the statements which waived the second person.
+pub const WAIVER_PARAMETER: &str = "approval_waived_by";
 
 /// Returns whether the host in `HOST:PORT` is `localhost` or a loopback IP address.
 #[must_use]

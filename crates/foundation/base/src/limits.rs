@@ -470,6 +470,13 @@ pub const ROLE_DESCRIPTION_CHARS_MAX: usize = 1000;
 /// Maximum number of changes that are pending approval at once. A list of all of them fits in one
 /// response.
 pub const PENDING_CHANGES_MAX: usize = 100;
+/// Number of further places that only requests to turn the second-person rule off can take.
+pub const PENDING_CHANGES_RESERVED: usize = 20;
+/// Maximum number of one person's or application's changes that are pending approval.
+pub const PENDING_CHANGES_OF_PERSON_MAX: usize = 20;
+/// Maximum number of pending changes of all sessions of one role. It is above one person's, because
+/// administrators can share a role.
+pub const PENDING_CHANGES_OF_ROLE_MAX: usize = 40;
 /// Maximum number of one team's changes that are pending approval, so that room is left for others.
 pub const PENDING_CHANGES_OF_TEAM_MAX: usize = 15;
 /// Longest time for which a change can be pending approval: one week.

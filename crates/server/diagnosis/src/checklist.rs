@@ -46,7 +46,7 @@ const fn restricted_checklist_item(
 
 /// The production checklist. Risks of losing keys come first, then risks of leaking them, then
 /// risks of an outage.
-static CHECKLIST: [ChecklistItem; 19] = [
+static CHECKLIST: [ChecklistItem; 20] = [
     public_checklist_item(fields::RISK_NO_BACKUPS, cluster::check_backups_scheduled),
     public_checklist_item(id::BACKUP_SITE, cluster::check_backup_site),
     public_checklist_item(fields::RISK_NEW_KEYS, cluster::check_new_material_held),
@@ -59,6 +59,7 @@ static CHECKLIST: [ChecklistItem; 19] = [
     restricted_checklist_item("shared-administrator", access::check_shared_administrator),
     restricted_checklist_item("second-person", access::check_approval_rule),
     restricted_checklist_item(strongroom_wire::APPROVERS_RISK_ID, access::check_approvers),
+    restricted_checklist_item(fields::RISK_OWN_KEYS, access::check_waiver_holders),
     restricted_checklist_item("audit-limit", access::check_audit_size_limit),
     restricted_checklist_item("audit-archive", access::check_audit_archive),
     public_checklist_item("machines", cluster::check_separate_machines),
@@ -86,7 +87,7 @@ pub struct CheckOutcome {
     advice: &'static str,
     /// The users and roles that the risk concerns.
     pub subjects: BTreeSet<String>,
-    /// A line for each thing that a step of a recovery still concerns.
+    /// A line for each thing that a step of a recovery still concerns, or each holder of the waiver.
     remaining: Vec<String>,
     /// Whether the risk can't be accepted in its present state.
     is_blocking: bool,

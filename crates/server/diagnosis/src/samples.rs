@@ -10,6 +10,7 @@ use strongroom_files::read;
 use strongroom_jobs::{audit, backup, erasure, rewrite, schedule};
 use strongroom_net::last_expiry;
 use strongroom_node::{
+    commit::internal_transactions::decide_on,
     core::NodeCore,
     monitoring::sample::{MEASURED_FOLDERS, PeriodicSample},
     secrets::records,
@@ -72,7 +73,17 @@ fn take_sample(core: &NodeCore) -> PeriodicSample {
     if let Some(backups) = backup::sample_schedule(core) {
         sample.backups = backups;
     }
+    if let Some(is_used_up) = is_approval_share_used_up(core) {
+        sample.is_approval_share_used_up = is_used_up;
+    }
     sample
+}
+
+/// Returns whether somebody has used up their share of the pending changes, or `None` if the state
+/// can't be read.
+pub(crate) fn is_approval_share_used_up(core: &NodeCore) -> Option<bool> {
+    let secrets = core.lifecycle.serving_secrets().ok()?;
+    decide_on(core, &secrets, strongroom_model::is_any_share_used_up).ok()
 }
 
 /// Takes a sample periodically, and stores it for metrics and warnings. Never returns.

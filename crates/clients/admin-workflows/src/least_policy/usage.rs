@@ -93,6 +93,11 @@ impl PermissionUsage {
         let Some(operation) = events::operation(event) else {
             return self.note_left_out(&event.operation, "this program does not know it");
         };
+        if let Some(statements) = event.parameters.get(strongroom_base::fields::WAIVER_PARAMETER) {
+            self.notes.insert(format!(
+                "some changes needed no second person because of {statements}. Copy that, or they will wait"
+            ));
+        }
         let request = request(event);
         for single in events::single_operations(event) {
             if single.is_denied() || event.kind == "denial" {

@@ -58,7 +58,11 @@ The requester then runs `strongroom approval complete`, or repeats the refused c
     /// Reject a change, or withdraw an approval that has not been used yet
     Reject {
         /// Id of the change
-        id: String,
+        #[arg(required_unless_present = "author")]
+        id: Option<String>,
+        /// Reject all changes of a user, of role/NAME, or of an ARN that `approval list` shows
+        #[arg(long, value_name = "WHO", conflicts_with = "id")]
+        author: Option<String>,
     },
     /// Turn the second-person rule (dual control) on or off
     #[command(after_help = "\
@@ -166,10 +170,18 @@ pub(crate) async fn run(command: ApprovalCommand, session: CommandSession) -> an
             complete_approved_change(&session, &id, files).await?;
             return Ok(EXIT_SUCCESS);
         }
-        ApprovalCommand::Reject { id } => {
-            let request = RejectChangeRequest { change_id: id.clone() };
-            with_spinner(output, "rejecting the change", client.reject_change(request)).await?;
-            format!("{id} is rejected")
+        ApprovalCommand::Reject { id, author } => {
+            let request = RejectChangeRequest {
+                change_id: id.clone().unwrap_or_default(),
+                author: author.clone().unwrap_or_default(),
+            };
+            let rejected = with_spinner(output, "rejecting", client.reject_change(request)).await?;
+            match author {
+                Some(author) => {
+                    format!("changes of {author} rejected: {}", rejected.change_ids.len())
+                }
+                None => format!("{} is rejected", id.unwrap_or_default()),
+            }
         }
         ApprovalCommand::Rule { rule, duration } => {
             anyhow::ensure!(

@@ -59,6 +59,8 @@ pub(super) fn page() -> Vec<String> {
         row("grants of one grantee for a key", GRANTS_OF_GRANTEE_MAX),
         row("pairs in the constraint of a grant", GRANT_PAIRS_MAX),
         row("changes that wait for a second person", PENDING_CHANGES_MAX),
+        row("such changes of one user", PENDING_CHANGES_OF_PERSON_MAX),
+        row("such changes of all sessions of one role", PENDING_CHANGES_OF_ROLE_MAX),
         row("such changes of one team", PENDING_CHANGES_OF_TEAM_MAX),
         section("Users and sessions", &COLUMNS),
         row("bytes of the name of a user or role", PRINCIPAL_NAME_BYTES_MAX),

@@ -76,8 +76,12 @@ pub(crate) async fn decide(PostedForm { visitor, form }: PostedForm) -> PageResu
             }
             Some(CompletedChange::Done) | None => {}
         }
+    } else if form.text("action") == "reject-author" {
+        let request =
+            RejectChangeRequest { author: form.text("author").to_owned(), ..<_>::default() };
+        visitor.report(visitor.api.send(request).await, "All changes of that author are rejected.");
     } else {
-        let result = visitor.api.send(RejectChangeRequest { change_id }).await;
+        let result = visitor.api.send(RejectChangeRequest { change_id, ..<_>::default() }).await;
         visitor.report(result, "The change is rejected.");
     }
     Ok(Redirect::to("/console/approvals").into_response())

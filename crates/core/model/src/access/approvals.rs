@@ -19,14 +19,15 @@ use crate::{
     Role,
     access::{
         AuthenticatedCaller,
+        approval_queue::{require_room, require_room_to_turn_rule_off},
         rights::{permit_on_account, read_if_permitted},
-        teams::team_of_path,
     },
     decision::{
         ApprovalStatus, DecisionOutcome, DecisionReader, ReadOutcome, RowChange, or_refuse,
+        or_return,
     },
     decision_context::DecisionContext,
-    errors::{FieldProblem, QuotaKind, Refusal},
+    errors::{FieldProblem, Refusal},
     events::{EventDraft, facts},
     rows::{
         ApprovalRule, Approver, PendingChange, PendingChanges, Principal, PrincipalAttachments,
@@ -88,6 +89,11 @@ impl ChangeRequest {
         let keyed = ctx.index.row_id_for_name(RowTable::PendingChanges, secret);
         let fingerprint = data_encoding::HEXLOWER.encode(&keyed.as_bytes()[..16]);
         self.with(name, format!("a secret with the fingerprint {fingerprint}"))
+    }
+
+    /// Whether this is the request to turn the second-person rule off.
+    fn turns_rule_off(&self) -> bool {
+        *self == Self::new(Operation::SetApprovalRule).with("required", false)
     }
 
     /// Derives the change's id from its description and its requester, `person`. A retry of the
@@ -164,22 +170,11 @@ pub(crate) fn require_approval(
         Err(refusal) => return Ok(Err(refusal)),
     };
     let mut writes = remove_expired_changes(reader, &mut pending_list, id)?;
-    // KMIP clients and teams may fill only half of the list, so that administrators always have
-    // room.
-    let team = team_of_path(reader, &requester.principal.path)?;
-    let limit_divisor = if request.operation.is_kmip_operation() || team.is_some() { 2 } else { 1 };
-    let team_change_count =
-        team.map_or(Ok(0), |team| count_pending_changes_of_team(ctx, &pending_list, &team))?;
-    if pending_list.0.len() >= limits::PENDING_CHANGES_MAX / limit_divisor
-        || team_change_count >= limits::PENDING_CHANGES_OF_TEAM_MAX
-    {
-        let limit = if limit_divisor == 1 {
-            QuotaKind::PendingChanges
-        } else {
-            QuotaKind::ShareOfPendingChanges
-        };
-        return Ok(Err(Refusal::LimitExceeded(limit)));
-    }
+    or_return!(if request.turns_rule_off() {
+        require_room_to_turn_rule_off(&pending_list)
+    } else {
+        require_room(reader, (requester, requested_by), request.operation, &pending_list)?
+    });
     let expires = now.plus_ms(u64::from(rule.valid_hours) * HOUR_MS);
     pending_list.0.insert(id, expires);
     let ChangeRequest { operation, named_values, barred_approver } = request;
@@ -233,26 +228,6 @@ pub(crate) fn discard_pending_change(
     }
     reader.set_approval(ApprovalStatus::NotRequiredWithWrites(writes));
     Ok(())
-}
-
-/// Counts the changes awaiting approval that a team's users and role sessions requested, to enforce
-/// the team's quota.
-fn count_pending_changes_of_team(
-    ctx: &DecisionContext<'_>,
-    pending_list: &PendingChanges,
-    team: &strongroom_policy::Team,
-) -> Result<usize, ReadError> {
-    // A session's ARN has no path, so the team's sessions are recognised by the prefix of the role
-    // name.
-    let arn_fragments = [team.path(), format!(":assumed-role/{}", team.name_prefix())];
-    let mut count = 0;
-    for id in pending_list.0.keys() {
-        let change = DecisionReader::for_cluster(ctx).find::<PendingChange>(RowId::change(*id))?;
-        count += usize::from(change.is_some_and(|change| {
-            arn_fragments.iter().any(|fragment| change.requester_arn.contains(fragment))
-        }));
-    }
-    Ok(count)
 }
 
 /// Returns the approver of a change, if the approval still counts. It does not if the approver has

@@ -65,9 +65,22 @@ pub enum QuotaKind {
         max = limits::PENDING_CHANGES_MAX
     )]
     PendingChanges,
+    /// The number of pending changes of one person, or of all sessions of one role.
+    #[error(
+        "too many of your changes wait for a second person ({of_person} of one user, or {of_role} of \
+         one role): have some completed or rejected first. `strongroom approval reject --author` \
+         rejects them all",
+        of_person = limits::PENDING_CHANGES_OF_PERSON_MAX,
+        of_role = limits::PENDING_CHANGES_OF_ROLE_MAX
+    )]
+    OwnPendingChanges,
     /// The smaller number of pending changes that applies to a team or a KMIP client.
-    #[error("too many changes wait for a second person ({of_team} of one team, or {all} in all): \
-         have some approved or rejected first", of_team = limits::PENDING_CHANGES_OF_TEAM_MAX, all = limits::PENDING_CHANGES_MAX / 2)]
+    #[error(
+        "too many changes wait for a second person ({of_team} of one team, or {all} of all teams and \
+         KMIP clients): have some completed or rejected first",
+        of_team = limits::PENDING_CHANGES_OF_TEAM_MAX,
+        all = limits::PENDING_CHANGES_MAX / 2
+    )]
     ShareOfPendingChanges,
     /// The number of services that have a service-managed key.
     #[error("at most {max} services can have keys", max = limits::SERVICE_KEYS_MAX)]

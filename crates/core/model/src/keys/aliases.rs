@@ -12,10 +12,11 @@ use strongroom_crypto::KeySpec;
 use crate::{
     access::{
         AuthenticatedCaller,
-        approvals::{ChangeRequest, require_approval},
+        approvals::ChangeRequest,
         listing::ListScope,
         rights::{AccessTarget, permit},
         teams::{require_team_key, require_team_tag},
+        waiver::{AffectedKey, require_approval_unless_waived},
     },
     decision::{
         DecisionOutcome, DecisionReader, DecisionWriter, ReadOutcome, or_refuse, or_return,
@@ -92,9 +93,12 @@ pub fn create_alias(
     let change = ChangeRequest::new(OPERATION)
         .with("alias", name.as_str())
         .with("key", ctx.cluster.key_arn(key.id));
-    if let Err(refusal) = require_approval(&mut reader, caller, change)? {
-        return Ok(reader.refuse(event, refusal));
-    }
+    let affected = [AffectedKey::Named(&key, name)];
+    or_refuse!(
+        reader,
+        event,
+        require_approval_unless_waived(&mut reader, caller, change, &affected)?
+    );
     let mut writer = reader.finish_reading(proof);
     write_new_alias(&mut writer, ctx, name, key.id, aliases);
     Ok(writer.allow(event, ()))
@@ -142,9 +146,12 @@ pub fn update_alias(
         .with("alias", name.as_str())
         .with("old_key", ctx.cluster.key_arn(old.id))
         .with("key", ctx.cluster.key_arn(key.id));
-    if let Err(refusal) = require_approval(&mut reader, caller, change)? {
-        return Ok(reader.refuse(event, refusal));
-    }
+    let affected = [AffectedKey::Changed(&old), AffectedKey::Named(&key, name)];
+    or_refuse!(
+        reader,
+        event,
+        require_approval_unless_waived(&mut reader, caller, change, &affected)?
+    );
     let mut writer = reader.finish_reading(proof);
     let mut moved = Alias { key: key.id, updated: ctx.clocks.present, ..Alias::clone(&alias) };
     // Nodes of the previous release can't read a row with earlier keys.
@@ -181,9 +188,12 @@ pub fn delete_alias(
     let change = ChangeRequest::new(OPERATION)
         .with("alias", name.as_str())
         .with("key", ctx.cluster.key_arn(key.id));
-    if let Err(refusal) = require_approval(&mut reader, caller, change)? {
-        return Ok(reader.refuse(event, refusal));
-    }
+    let affected = [AffectedKey::Changed(&key)];
+    or_refuse!(
+        reader,
+        event,
+        require_approval_unless_waived(&mut reader, caller, change, &affected)?
+    );
     let mut writer = reader.finish_reading(proof);
     deletion.write(&mut writer);
     Ok(writer.allow(event, ()))

@@ -7,8 +7,9 @@ use strongroom_base::{KeyId, UnixMillis, limits};
 use crate::{
     access::{
         AuthenticatedCaller,
-        approvals::{ChangeRequest, require_approval},
+        approvals::ChangeRequest,
         rights::{AccessRequest, RequestDetail},
+        waiver::{AffectedKey, require_approval_unless_waived},
     },
     decision::{DecisionOutcome, DecisionReader, or_refuse},
     decision_context::DecisionContext,
@@ -110,9 +111,12 @@ pub fn schedule_key_deletion(
         .with("key", ctx.cluster.key_arn(key.id))
         .with("waiting_period_in_days", days)
         .with_each("alias", alias.map(AliasName::as_str));
-    if let Err(refusal) = require_approval(&mut reader, caller, request)? {
-        return Ok(reader.refuse(event, refusal));
-    }
+    let affected = [AffectedKey::Changed(&key)];
+    or_refuse!(
+        reader,
+        event,
+        require_approval_unless_waived(&mut reader, caller, request, &affected)?
+    );
     let mut writer = reader.finish_reading(proof);
     change.write(&mut writer);
     if let Some(alias_deletion) = alias_deletion {

@@ -8,6 +8,7 @@ use crate::{
         approvals::{ChangeRequest, require_approval},
         rights::{AccessRequest, read_key_if_permitted},
         tags::{TagKeys, Tags},
+        waiver::{AffectedKey, require_approval_unless_waived},
     },
     decision::{DecisionOutcome, DecisionReader, ReadOutcome, or_refuse},
     decision_context::DecisionContext,
@@ -76,12 +77,23 @@ fn change_key_tags(
     let request = ChangeRequest::new(access_request.operation)
         .with("key", ctx.cluster.key_arn(key.id))
         .with_tags(&changed.0);
-    if let Err(refusal) = require_approval(&mut reader, caller, request)? {
-        return Ok(reader.refuse(event, refusal));
-    }
+    let approval = if sets_only_deletion_allowed(&present, &changed) {
+        require_approval_unless_waived(&mut reader, caller, request, &[AffectedKey::Changed(&key)])?
+    } else {
+        require_approval(&mut reader, caller, request)?
+    };
+    or_refuse!(reader, event, approval);
     let mut writer = reader.finish_reading(proof);
     writer.put(row, changed);
     Ok(writer.allow(event, ()))
+}
+
+/// Whether a change of tags only sets transit's `deletion_allowed`. Every other tag can give access.
+fn sets_only_deletion_allowed(present: &KeyTags, changed: &KeyTags) -> bool {
+    const NAME: &str = "deletion_allowed";
+    let is_other = |(name, _): &(&String, &String)| *name != NAME;
+    changed.0.get(NAME).is_some_and(|value| value.parse::<bool>().is_ok())
+        && present.0.iter().filter(is_other).eq(changed.0.iter().filter(is_other))
 }
 
 /// Returns a key's tags, sorted by tag key.

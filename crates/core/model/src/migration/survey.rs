@@ -6,7 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use sha2::{Digest as _, Sha256};
 use strongroom_base::PrincipalId;
-use strongroom_policy::{AccessGain, Team, gains_from_extended_names, gains_from_iam_permissions};
+use strongroom_policy::{
+    AccessGain, Team, gains_from_extended_names, gains_from_iam_permissions, gains_from_waiver,
+};
 
 use crate::{
     Role,
@@ -15,7 +17,7 @@ use crate::{
         AuditFeed, IamPermissions, IdentityProvider, InlinePolicy, ManagedPolicy, PolicyDetails,
         Principal, RoleTrust, Row, StrictPermissions, TokenRecord,
         cluster::ClusterInfo,
-        migration::{MigrationState, name_hash},
+        migration::{MigrationState, name_hash, waiver_hash},
         name_index::NameIndex,
         read::ReadError,
         tables::{RowId, RowTable},
@@ -119,7 +121,7 @@ pub struct HeldChange {
     pub subject: String,
     /// What would change, as a sentence.
     pub effect: String,
-    /// The hash of the held provider's or feed's name, or `None` if IAM is held back.
+    /// The hash of the held provider's, feed's or action's name, or `None` if IAM is held back.
     held_name: Option<Vec<u8>>,
     /// The digest of the document, or of the feed's destination.
     digest: [u8; 32],
@@ -180,6 +182,18 @@ pub fn held_changes(rows: &impl RowScanner) -> Result<HeldChanges, ReadError> {
         rows.scan(|_, policy: &InlinePolicy| {
             let gains = gains_from_iam_permissions(&policy.document);
             held.add(&policy.label, &policy.text, gains, None);
+        })?;
+    }
+
+    let waiver = waiver_hash(rows.index());
+    if !is_migrated || migration.holds_name(&waiver) {
+        rows.scan(|_, policy: &ManagedPolicy| {
+            let gains = gains_from_waiver(&policy.document);
+            held.add(&format!("policy {}", policy.name), &policy.text, gains, Some(&waiver));
+        })?;
+        rows.scan(|_, policy: &InlinePolicy| {
+            let gains = gains_from_waiver(&policy.document);
+            held.add(&policy.label, &policy.text, gains, Some(&waiver));
         })?;
     }
 

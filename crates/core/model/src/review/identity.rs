@@ -6,7 +6,7 @@ use std::sync::{Arc, LazyLock};
 use strongroom_audit::Operation;
 use strongroom_policy::{
     self as policy, Action, ApplicablePolicies, NamedPolicy, PolicyDocument, PolicyKind,
-    TracedAccessPath, trace_access_paths,
+    PolicyRequest, TracedAccessPath, WAIVER_ACTION, trace_access_paths,
 };
 
 use super::reviewed_key::ReviewedKey;
@@ -17,6 +17,7 @@ use crate::{
         entities::IamEntity,
         rights::{AccessRequest, AccessTarget, CallerPolicies, LoadedPolicy, require_fixed_role},
         simulate::{operation_of, simulated_caller},
+        waiver::alias_arns,
     },
     decision::DecisionReader,
     decision_context::DecisionContext,
@@ -152,6 +153,10 @@ impl Identity {
         // This makes the evaluator read the grants even if a policy allows the action.
         reader.explanations = Some(Vec::new());
         let request = AccessRequest::new(operation, action);
+        let aliases = match target {
+            AccessTarget::Key(key) if action == WAIVER_ACTION => alias_arns(&mut reader, key)?,
+            _ => Vec::new(),
+        };
         self.policies.evaluate(&mut reader, &self.caller, request, (action, target), |evaluation| {
             let present = evaluation.policies;
             let is_kept = |it: &NamedPolicy<'_>| {
@@ -174,7 +179,16 @@ impl Identity {
                 grants: &grants,
                 session: present.session,
             };
-            trace_access_paths(&evaluation.request, &policies, premise.changeable)
+            let mut paths = trace_access_paths(&evaluation.request, &policies, premise.changeable);
+            // A statement waives nothing for a key unless it also covers each of its aliases.
+            for alias in &aliases {
+                let request = PolicyRequest { resource: alias, ..evaluation.request };
+                let of_alias = trace_access_paths(&request, &policies, premise.changeable);
+                paths.retain(|own| {
+                    of_alias.iter().any(|other| other.path.origin == own.path.origin)
+                });
+            }
+            paths
         })
     }
 }

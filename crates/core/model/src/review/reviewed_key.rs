@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use strongroom_base::KeyId;
 use strongroom_crypto::KeyUsage;
-use strongroom_policy::{AccessLevel, Action, ActionResourceType, PolicyCaller};
+use strongroom_policy::{AccessLevel, Action, ActionResourceType, PolicyCaller, WAIVER_ACTION};
 
 use crate::{
     algorithms::can_be_granted,
@@ -87,7 +87,7 @@ impl ReviewedKey {
         self.row.manager == KeyManager::Customer
     }
 
-    /// Returns the actions that use or change the key.
+    /// Returns the actions that use or change the key, and the waiver of the second person.
     ///
     /// Retiring a grant only ends access, and only another region synchronises a key, so those two
     /// are left out.
@@ -99,7 +99,7 @@ impl ReviewedKey {
                     && !matches!(action, Action::RetireGrant | Action::SynchronizeMultiRegionKey)
                     && !USES.contains(action)
             };
-            Action::ALL.iter().copied().filter(is_change).collect()
+            Action::ALL.iter().copied().filter(is_change).chain([WAIVER_ACTION]).collect()
         });
         self.uses.iter().chain(CHANGES.iter()).copied()
     }

@@ -17,8 +17,8 @@ pub struct MigrationState {
     /// Whether policies allow only what they did before the migration on users, roles, groups,
     /// policies and providers, and on the events and users of a key.
     pub(crate) holds_iam: bool,
-    /// The identity providers and feeds that are held back. The record is not encrypted, so it has
-    /// the keyed hashes of their names.
+    /// The identity providers and feeds that are held back, and the waiver if it is. The record is
+    /// not encrypted, so it has the keyed hashes of their names.
     pub(crate) held_names: BTreeSet<Vec<u8>>,
     /// A session with an inline policy has ended if it began before this cluster time.
     pub(crate) session_policies_since: UnixMillis,
@@ -69,4 +69,10 @@ impl MigrationState {
 /// Returns the hash by which the cluster record names a provider or a feed.
 pub(crate) fn name_hash(index: &dyn NameIndex, table: RowTable, name: &str) -> Vec<u8> {
     index.row_id_for_name(table, name.as_bytes()).as_bytes().to_vec()
+}
+
+/// Returns the hash by which the cluster record holds back the waiver of the second person. No
+/// policy can have this name.
+pub(crate) fn waiver_hash(index: &dyn NameIndex) -> Vec<u8> {
+    name_hash(index, RowTable::Policies, strongroom_policy::WAIVER_ACTION.name())
 }

@@ -40,15 +40,13 @@ fn document(text: &str) -> ParsedPolicy {
 /// A cluster with the rule, and two administrators.
 fn two_persons() -> (World, TokenSecret, TokenSecret) {
     let (mut world, root) = World::new();
-    let ann = world.token(&root, "ann", Role::Administrator, 0);
-    let ann = world.renew(&ann);
-    world.with_approval(&root, &ann, |ctx, by, _| set_approval_rule(ctx, by, rule())).unwrap();
+    let ann = world.require_second_person(&root);
     (world, root, ann)
 }
 
 impl World {
     /// The change that a call has to wait for.
-    fn waits<R>(
+    pub(crate) fn waits<R>(
         &mut self,
         by: &TokenSecret,
         decide: impl FnOnce(
@@ -64,7 +62,7 @@ impl World {
         }
     }
 
-    fn approve(&mut self, by: &TokenSecret, change: ChangeId) -> Result<(), Refusal> {
+    pub(crate) fn approve(&mut self, by: &TokenSecret, change: ChangeId) -> Result<(), Refusal> {
         self.administer(by, |ctx, by, _| approve_change(ctx, by, change))
     }
 
@@ -84,6 +82,14 @@ impl World {
         self.administer(by, decide)
     }
 
+    /// Turns the rule on, and returns the token of the second administrator.
+    pub(crate) fn require_second_person(&mut self, root: &TokenSecret) -> TokenSecret {
+        let ann = self.token(root, "ann", Role::Administrator, 0);
+        let ann = self.renew(&ann);
+        self.with_approval(root, &ann, |ctx, by, _| set_approval_rule(ctx, by, rule())).unwrap();
+        ann
+    }
+
     /// Has a user replace its token by one that nobody else knows.
     pub(crate) fn renew(&mut self, token: &TokenSecret) -> TokenSecret {
         let new = TokenSecret::generate(&mut self.now.entropy);
@@ -93,7 +99,7 @@ impl World {
         new
     }
 
-    fn waiting(&self, by: &TokenSecret) -> usize {
+    pub(crate) fn waiting(&self, by: &TokenSecret) -> usize {
         let seen = pending_changes(&self.now.context(), &self.now.login(by)).unwrap();
         seen.unwrap_or_else(|refusal| panic!("{refusal}")).changes.len()
     }

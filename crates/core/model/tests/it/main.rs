@@ -4,6 +4,7 @@
 
 mod access;
 mod algorithms;
+mod approval_queue;
 mod approvals;
 mod audit;
 mod backups;
@@ -32,4 +33,5 @@ mod services;
 mod sessions;
 mod states;
 mod usage;
+mod waiver;
 mod world;

@@ -36,7 +36,7 @@ impl RowScanner for View {
 
 impl World {
     /// Reads the cluster record again, as a node does when that has changed.
-    fn reload_cluster(&mut self) {
+    pub(crate) fn reload_cluster(&mut self) {
         let record = read_plain_record(&self.now.tables, PlainName::Cluster).unwrap().unwrap();
         self.now.cluster = ClusterInfo::decode(&record.value).unwrap();
     }
@@ -46,7 +46,7 @@ impl World {
         self.reload_cluster();
     }
 
-    fn held(&self) -> HeldChanges {
+    pub(crate) fn held(&self) -> HeldChanges {
         migration::held_changes(&self.now).unwrap()
     }
 
@@ -59,7 +59,7 @@ impl World {
         self.take_step(&migration::finish(&self.now.context(), &self.held()).unwrap());
     }
 
-    fn accept(&mut self, by: &TokenSecret, code: &str) -> Result<(), Refusal> {
+    pub(crate) fn accept(&mut self, by: &TokenSecret, code: &str) -> Result<(), Refusal> {
         let held = self.held();
         let result = self.administer(by, |ctx, by, _| migration::accept(ctx, by, code, &held));
         self.reload_cluster();

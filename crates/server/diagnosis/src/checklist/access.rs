@@ -16,6 +16,8 @@ use super::{CheckOutcome, CheckResult, cluster::check_member_reports};
 const NAMES_SHOWN: usize = 10;
 /// Maximum number of names stored when a risk is accepted. A digest stands for the rest.
 const NAMES_STORED: usize = 100;
+/// Maximum number of holders of the waiver that a response lists.
+const HOLDERS_LISTED: usize = 1000;
 
 /// Lists the first few names for a risk's message, and counts the others.
 pub(super) fn first_names(all: &[String]) -> String {
@@ -61,12 +63,12 @@ pub(super) fn check_ca_key_location(core: &NodeCore, _: &DecisionContext<'_>) ->
 
 /// Collects the names that `find` returns for the rows of a table. Returns `None` if the request's
 /// deadline passes first.
-fn collect_names(
+fn collect_names<T: Ord>(
     core: &NodeCore,
     ctx: &DecisionContext<'_>,
     table: RowTable,
-    find: impl Fn(RowId) -> Result<Option<String>, ReadError>,
-) -> Result<Option<BTreeSet<String>>, ReadError> {
+    find: impl Fn(RowId) -> Result<Option<T>, ReadError>,
+) -> Result<Option<BTreeSet<T>>, ReadError> {
     let mut names = BTreeSet::new();
     for row in core.replica.all_row_ids(table)? {
         if ctx.rows.is_abandoned() {
@@ -166,6 +168,32 @@ pub(super) fn check_approvers(core: &NodeCore, ctx: &DecisionContext<'_>) -> Che
             "have the holders of shares make another administrator: `strongroom emergency-access --help`",
         ),
     })
+}
+
+/// Lists who manages keys without a second person. That is a risk only if it is not limited to the
+/// holder's own keys, because two people have approved it.
+pub(super) fn check_waiver_holders(core: &NodeCore, ctx: &DecisionContext<'_>) -> CheckResult {
+    let find = |row| model::find_waiver_holder(ctx, row);
+    let Some(holders) = collect_names(core, ctx, RowTable::Principals, find)? else {
+        return timed_out_check_result();
+    };
+    if holders.is_empty() {
+        return Ok(CheckOutcome::passed("no policy waives the second person"));
+    }
+    let mut all = Vec::from_iter(holders.iter().map(|holder| holder.name.clone()));
+    let unlimited = holders.into_iter().filter(|holder| holder.covers_any_key);
+    let unlimited = Vec::from_iter(unlimited.map(|holder| holder.name));
+    let message = format!("no second person is needed for the own keys of {}", first_names(&all));
+    let outcome = if unlimited.is_empty() {
+        CheckOutcome::passed(message)
+    } else {
+        CheckOutcome::at_risk(
+            format!("{message}, nor for the keys of others by {}", first_names(&unlimited)),
+            "limit each statement with strongroom:ManageKeysWithoutApproval by a tag of the keys: see docs/policies.md",
+        )
+    };
+    all.truncate(HOLDERS_LISTED);
+    Ok(CheckOutcome { subjects: to_subjects(unlimited), remaining: all, ..outcome })
 }
 
 /// Checks for the production checklist whether the audit log has a size limit that is in force and

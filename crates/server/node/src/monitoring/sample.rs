@@ -38,6 +38,9 @@ pub struct PeriodicSample {
     pub backups: BackupSample,
     /// The status of the audit log. It is not updated while this node is sealed.
     pub audit: AuditSample,
+    /// Whether a share of the queue of pending changes is used up. It is not updated while this
+    /// node is sealed.
+    pub is_approval_share_used_up: bool,
     /// The size of the newest snapshot's manifest.
     pub manifest_bytes: usize,
     /// The earliest time at which one of the other regions has no valid CA any more.

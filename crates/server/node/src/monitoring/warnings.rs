@@ -113,6 +113,8 @@ kinds! {
     Migration = "migration",
     /// An operator's certificate is about to expire.
     OperatorCertificateExpiry = "operator_certificate_expiry",
+    /// Somebody has used up their share of the changes that wait for a second person.
+    PendingChanges = "pending_changes",
     /// A preferred member does not take over leadership.
     PreferredLeader = "preferred_leader",
     /// Multi-Region keys can't be synchronised with another region.

@@ -28,7 +28,7 @@ async fn has_risks(shell: &CliRunner<'_>, state: &str, expected: &str) {
 }
 
 /// Waits until a command prints this text.
-async fn comes_to_say(shell: &CliRunner<'_>, line: &str, text: &str) {
+pub(crate) async fn comes_to_say(shell: &CliRunner<'_>, line: &str, text: &str) {
     let says = || async {
         let output = shell.command(&Vec::from_iter(line.split(' ')))?.output()?;
         let said = String::from_utf8([output.stdout, output.stderr].concat())?;

@@ -20,6 +20,7 @@ mod sign_ins;
 mod teams;
 mod undo;
 mod unmatched;
+mod waiver;
 
 use std::{fs, sync::LazyLock};
 

@@ -103,7 +103,9 @@ fn format_findings(report: &DoctorReport) -> Vec<(&Finding, Vec<String>)> {
 /// were not checked, share a line.
 fn format_risks(report: &DoctorReport) -> Vec<String> {
     let mut groups = Vec::<(&Risk, Vec<&str>)>::new();
-    for risk in report.risks.iter().filter(|risk| risk.state() != RiskState::Passed) {
+    // A check that has passed gets a line of its own only if it names somebody.
+    let is_shown = |risk: &&Risk| risk.state() != RiskState::Passed || !risk.remaining.is_empty();
+    for risk in report.risks.iter().filter(is_shown) {
         match groups.iter_mut().find(|(first, _)| first.message == risk.message) {
             Some((_, ids)) => ids.push(&risk.id),
             None => groups.push((risk, vec![&risk.id])),
@@ -141,7 +143,8 @@ fn passed_checks_line(report: &DoctorReport) -> Option<String> {
     for risk in &report.risks {
         // A finding and a risk can be about the same thing, which is listed only once.
         names.remove(&risk.id.replace('-', " "));
-        names.extend((risk.state() == RiskState::Passed).then(|| risk.id.clone()));
+        let is_listed = risk.state() == RiskState::Passed && risk.remaining.is_empty();
+        names.extend(is_listed.then(|| risk.id.clone()));
     }
     for failed in findings.filter(|finding| !finding.advice.is_empty()) {
         names.retain(|name| name.replace('-', " ") != failed.check);

@@ -14,6 +14,7 @@ use crate::{
 
 /// The number of characters at which a list of operations is wrapped.
 const OPERATIONS_WIDTH: usize = 72;
+const WITHOUT_APPROVAL: &str = "manages the key's aliases and deletion without a second person";
 const ADMINISTRATOR_STEP: &str = "as an administrator, who can give this right to anybody";
 
 /// Runs `key users`: prints each user and role that can use a key, with its access paths and
@@ -34,8 +35,12 @@ pub(super) async fn show_key_users(key_id: &str, session: &CommandSession) -> an
     // Scripts take each entry of `users`, and each row of the table, for somebody who has access.
     let (users, others): (Vec<_>, Vec<_>) = all.iter().partition(|user| !user.ways.is_empty());
     if output.is_json() {
+        let one_step_away = Vec::from_iter(others.iter().filter(|user| user.can_get_access()));
+        let without_approval =
+            Vec::from_iter(all.iter().filter(|user| !user.without_approval.is_empty()));
         return output.json(&json!({
-            "key_id": key.key_id, "users": users, "one_step_away": others, "unchecked": unchecked,
+            "key_id": key.key_id, "users": users, "one_step_away": one_step_away,
+            "without_approval": without_approval, "unchecked": unchecked,
         }));
     }
     if output.is_terminal() {
@@ -48,13 +53,16 @@ pub(super) async fn show_key_users(key_id: &str, session: &CommandSession) -> an
                 [] => format!("can get access {step}"),
                 _ => format!("can call {} {step}", operations.join(", ")),
             }));
+            notes.extend(waivers(user));
             notes.iter().for_each(|note| {
                 eprintln!("note: {}", printable(&format!("{} {note}", user.name)))
             });
         }
     }
     if needs_approval {
-        eprintln!("note: a step that changes something needs a second person");
+        let is_waived = all.iter().any(|user| !user.without_approval.is_empty());
+        let exception = if is_waived { ", except as shown" } else { "" };
+        eprintln!("note: a step that changes something needs a second person{exception}");
     }
     unchecked.iter().for_each(|what| eprintln!("note: not checked: {}", printable(what)));
     Ok(())
@@ -76,6 +84,11 @@ fn steps(user: &KeyUser) -> impl Iterator<Item = (String, Vec<String>)> {
     user.steps.clone().into_iter().chain(as_administrator)
 }
 
+/// Returns a line for each statement that waives the second person for a user.
+fn waivers(user: &KeyUser) -> impl Iterator<Item = String> {
+    user.without_approval.iter().map(|statement| format!("{WITHOUT_APPROVAL} ({statement})"))
+}
+
 /// Prints one row for each access path, for programs.
 fn print_table(output: Output, users: &[&KeyUser]) -> anyhow::Result<()> {
     let mut table = output.table(["WHO", "BY", "OPERATIONS"]);
@@ -94,7 +107,8 @@ fn print_block(output: Output, user: &KeyUser) -> anyhow::Result<()> {
         user.credential_problem.map(|problem| format!(" ({problem})")).unwrap_or_default();
     output.print_text(format!("{}{problem}", printable(&user.name)))?;
     let steps = steps(user).map(|(step, operations)| (format!("in one step: {step}"), operations));
-    for (access_path, operations) in access_paths(user).chain(steps) {
+    let waivers = waivers(user).map(|line| (line, Vec::new()));
+    for (access_path, operations) in access_paths(user).chain(waivers).chain(steps) {
         output.print_text(format!("  {}", printable(&access_path)))?;
         let mut lines: Vec<String> = Vec::new();
         for operation in operations {

@@ -4,7 +4,7 @@
 use strongroom_audit::Operation;
 use strongroom_base::limits;
 use strongroom_crypto::{EncryptionAlgorithm, KeySpec, KeyUsage};
-use strongroom_policy::{Action, ActionResourceType, Key as Of, required_actions};
+use strongroom_policy::{Action, ActionResourceType, Key as Of, WAIVER_ACTION, required_actions};
 
 use super::{SimulatedAction, SimulationInput};
 use crate::{
@@ -21,6 +21,7 @@ use crate::{
             permit_synchronization, permitted_key, require_fixed_role, require_no_denial,
         },
         sessions::{RoleWithTrust, Session, find_role},
+        waiver::{WAIVER_OPERATION, simulate_waiver},
     },
     decision::{DecisionReader, ReadOutcome},
     decision_context::DecisionContext,
@@ -200,6 +201,9 @@ impl<'a> ResolvedSimulation<'a> {
                 .map(without_proof)
             }
             ActionResourceType::Key | ActionResourceType::AliasAndKey => match &self.request.key {
+                Some(reference) if action == WAIVER_ACTION => {
+                    simulate_waiver(reader, caller, access_request, reference, self.key.as_deref())
+                }
                 Some(reference) => {
                     self.check_key_access(reader, caller, access_request, action, reference)
                 }
@@ -355,6 +359,7 @@ pub(crate) fn operation_of(action: Action) -> Option<Operation> {
     match action {
         _ if let [counterpart, ..] = action.counterparts() => operation_of(*counterpart),
         Action::GetCallerIdentity => Some(Operation::WhoAmI),
+        WAIVER_ACTION => Some(WAIVER_OPERATION),
         Action::SetSourceIdentity | Action::TagSession => Some(Operation::AssumeRole),
         _ if action.resource() == ActionResourceType::Object => Some(Operation::AccessObject),
         _ => Operation::ALL.iter().copied().find(|it| required_actions(*it).contains(&action)),

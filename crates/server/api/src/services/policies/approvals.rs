@@ -63,18 +63,30 @@ impl PoliciesService {
         Ok(v1::ApproveChangeResponse { unchanged: caller.changed_nothing() })
     }
 
-    /// Handles `RejectChange`: rejects the pending change with this id.
+    /// Handles `RejectChange`: rejects the pending change with this id, or all of one author.
     pub(super) async fn reject_change(
         &self,
         caller: UnverifiedCaller,
         request: v1::RejectChangeRequest,
     ) -> Result<v1::RejectChangeResponse, HandlerError> {
-        let id = parse_change_id(&request.change_id)?;
-        commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
-            model::reject_change(ctx, by, id)
-        })
-        .await?;
-        Ok(v1::RejectChangeResponse {})
+        let rejected = if request.author.is_empty() {
+            let id = parse_change_id(&request.change_id)?;
+            commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
+                model::reject_change(ctx, by, id)
+            })
+            .await?;
+            vec![id]
+        } else if request.change_id.is_empty() {
+            let author = model::PrincipalReference::parse("author", &request.author)?;
+            commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
+                model::reject_changes_of_author(ctx, by, &author)
+            })
+            .await?
+        } else {
+            return Err(errors::invalid_argument("author", "can't be given with change_id").into());
+        };
+        let change_ids = rejected.iter().map(ToString::to_string).collect();
+        Ok(v1::RejectChangeResponse { change_ids })
     }
 }
 
