@@ -23,7 +23,7 @@ use strongroom_audit::{
 };
 use strongroom_base::{
     AttemptId, CertificateId, KeyId, KeyVersion, NodeId, PrincipalId, RequestId, TokenId,
-    UnixMillis, limits,
+    UnixMillis, fields::WAIVER_PARAMETER, limits,
 };
 use strongroom_crypto::{Context, ENCRYPTION_OVERHEAD_BYTES, commit};
 use strongroom_operations::DenialKind;
@@ -313,15 +313,14 @@ impl EventDraft {
         self.key(Some(key)).parameter(ALIAS_NAME_PARAMETER, alias)
     }
 
-    /// Copies from the main event of the same transaction who has approved it, if anybody had to.
+    /// Copies from the main event of the same transaction who has approved it, or what has waived that.
     pub(crate) fn approved_with(mut self, main: &Self) -> Self {
         let is_of_approval =
             |fact: &&AuditFact| matches!(fact.name(), FactName::Change | FactName::Approver);
         self.facts.extend(main.facts.iter().filter(is_of_approval).copied());
-        match main.parameters.get("approved_by") {
-            Some(approver) => self.parameter("approved_by", approver),
-            None => self,
-        }
+        let is_copied = |name: &str| ["approved_by", WAIVER_PARAMETER].contains(&name);
+        let parameters = main.parameters.iter().filter(|(name, _)| is_copied(name));
+        parameters.fold(self, |event, (name, value)| event.parameter(name, value))
     }
 
     /// Marks the event as refused. A refusal for lack of permission makes it a denial event.

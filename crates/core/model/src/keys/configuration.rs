@@ -11,6 +11,7 @@ use super::{
     retirement::{VERSION_FIELD, key_for_retirement},
     rotation::{PERIOD_FIELD, RotationSetting, parse_period},
     schedule::KeyChange,
+    tags::sets_only_deletion_allowed,
 };
 use crate::{
     access::{
@@ -18,6 +19,7 @@ use crate::{
         approvals::{ChangeRequest, require_approval},
         rights::{AccessRequest, CheckedResource},
         tags::Tags,
+        waiver::{AffectedKey, require_approval_unless_waived},
     },
     decision::{ApprovalStatus, DecisionOutcome, DecisionReader, or_refuse, or_return},
     decision_context::DecisionContext,
@@ -127,11 +129,15 @@ pub fn configure_key(
         None => {}
     }
     let mut changed_tags = None;
+    let mut can_be_waived = false;
     if !request.tags.is_empty() {
         events.push(request.tags.add_to_event(event_of(Operation::TagResource)));
         let present = reader.find::<KeyTags>(RowId::key(key.id))?;
         let present = present.as_deref().cloned().unwrap_or_default();
         changed_tags = Some(present.with(&request.tags)).filter(|tags| *tags != present);
+        // The waiver covers neither retired versions nor less rotation.
+        can_be_waived = !needs_approval
+            && changed_tags.as_ref().is_some_and(|tags| sets_only_deletion_allowed(&present, tags));
     }
     if let Some(tags) = &changed_tags {
         if !tags.is_within_limits() {
@@ -143,7 +149,11 @@ pub fn configure_key(
 
     let key_change =
         changed_key.map(|after| KeyChange::prepare(&mut reader, &key, after)).transpose()?;
-    if needs_approval {
+    if can_be_waived {
+        let affected = [AffectedKey::Changed(&key)];
+        let approval = require_approval_unless_waived(&mut reader, caller, change, &affected)?;
+        or_refuse!(reader, event, approval);
+    } else if needs_approval {
         or_refuse!(reader, event, require_approval(&mut reader, caller, change)?);
     } else {
         reader.set_approval(ApprovalStatus::NotRequired);

@@ -89,7 +89,7 @@ fn change_key_tags(
 }
 
 /// Whether a change of tags only sets transit's `deletion_allowed`. Every other tag can give access.
-fn sets_only_deletion_allowed(present: &KeyTags, changed: &KeyTags) -> bool {
+pub(super) fn sets_only_deletion_allowed(present: &KeyTags, changed: &KeyTags) -> bool {
     const NAME: &str = "deletion_allowed";
     let is_other = |(name, _): &(&String, &String)| *name != NAME;
     changed.0.get(NAME).is_some_and(|value| value.parse::<bool>().is_ok())

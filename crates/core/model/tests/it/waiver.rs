@@ -6,9 +6,9 @@ use serde_json::json;
 use strongroom_base::{KeyId, fields::WAIVER_PARAMETER};
 use strongroom_crypto::TokenSecret;
 use strongroom_model::{
-    NewKeyPolicy, PolicyHolder, Refusal, Role, ScheduleKeyDeletion, TagKeys, create_alias,
-    delete_alias, disable_key, enable_key, migration, put_key_policy, schedule_key_deletion,
-    tag_resource, untag_resource, update_alias,
+    CreateKey, NewKeyPolicy, PolicyHolder, Refusal, Role, ScheduleKeyDeletion, TagKeys,
+    create_alias, create_key, delete_alias, disable_key, enable_key, migration, put_key_policy,
+    schedule_key_deletion, tag_resource, untag_resource, update_alias,
 };
 
 use crate::{
@@ -149,6 +149,33 @@ fn every_way_to_another_key_or_to_a_right_waits() {
     ];
     changes.into_iter().for_each(|change| world.must_wait(&app, change));
     assert_eq!(world.waiting(&root), changes.len());
+}
+
+#[test]
+fn a_key_is_created_with_its_alias_only_if_the_statement_covers_both() {
+    let (mut world, root) = World::new();
+    let app = world.application(&root);
+    world.require_second_person(&root);
+    let open = statement("Allow", "kms:*", r#", "Principal": {"AWS": "000000000000"}"#);
+    for (name, pairs, policy, is_waived) in [
+        ("alias/shop/a", OWN, None, true),
+        ("alias/bank/a", OWN, None, false),
+        ("alias/shop/b", &[][..], None, false),
+        ("alias/shop/c", OWN, Some(open), false),
+    ] {
+        let request = CreateKey::new(String::new(), 0, 0, String::new()).unwrap();
+        let mut request = request.with_tags(tags(pairs)).with_alias(name).unwrap();
+        if let Some(text) = policy {
+            request = request.with_policy(NewKeyPolicy::new(text, false).unwrap());
+        }
+        let created =
+            world.administer(&app, |ctx, by, entropy| create_key(ctx, by, &request, entropy));
+        match created {
+            Ok(_) => assert!(is_waived, "{name}"),
+            Err(Refusal::ApprovalRequired { .. }) => assert!(!is_waived, "{name}"),
+            Err(refusal) => panic!("{name}: {refusal}"),
+        }
+    }
 }
 
 #[test]

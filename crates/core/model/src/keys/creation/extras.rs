@@ -10,8 +10,9 @@ use super::CreateKey;
 use crate::{
     access::{
         AuthenticatedCaller,
-        approvals::{ChangeRequest, require_approval},
+        approvals::ChangeRequest,
         rights::{AccessRequest, AccessTarget, RequestDetail, permit},
+        waiver::{AffectedKey, require_approval_unless_waived},
     },
     decision::{ApprovalStatus, DecisionReader, ReadOutcome, or_return},
     events::EventDraft,
@@ -59,7 +60,8 @@ impl NewKey<'_> {
         };
         reader.expect_absent(RowTable::KeyAliases, RowId::key(self.key.id));
         or_return!(self.permit(reader, caller, Operation::CreateAlias, &[])?);
-        require_approval(reader, caller, self.change_request(alias))
+        let affected = [AffectedKey::Created(self.key, alias, &self.request.tags)];
+        require_approval_unless_waived(reader, caller, self.change_request(alias), &affected)
     }
 
     /// Checks an operation on the key, as if its tags and policy were stored.

@@ -57,7 +57,7 @@ async fn an_application_signs_up_200_tenants_and_removes_them_and_touches_no_oth
     let site = Site::new("waiver-tenants").await;
     let app = &site.user("signup", &statements_of_manual().into()).await;
     site.shell().expect_output("key create --alias tenants/not-its-own", 0, "");
-    let other = text(&site.json("key describe tenants/not-its-own")["key_id"]);
+    let other = text(&site.json("key show tenants/not-its-own")["key_metadata"]["key_id"]);
     site.require_second_person().await;
 
     let sign_ups = stream::iter(0..TENANTS).map(|number| async move {
@@ -172,15 +172,17 @@ async fn the_recipe_for_ceph_works_under_the_rule() -> anyhow::Result<()> {
         ceph.data(&format!("DELETE {key}"), Value::Null).await?;
         assert_eq!(ceph.send(&format!("GET {key}"), Value::Null).await?.0, 404);
     }
+    ceph.data(&key, kind).await?;
+    let more_rotation = json!({ "deletion_allowed": true, "auto_rotate_period": "2160h" });
+    ceph.data(&format!("{key}/config"), more_rotation).await?;
     assert_eq!(site.json("approval list")["changes"], json!([]));
 
     // A setting that the action does not cover makes the whole request wait.
-    ceph.data(&key, kind).await?;
     ceph.data(&format!("{key}/rotate"), Value::Null).await?;
-    let both = json!({ "deletion_allowed": true, "min_decryption_version": 2 });
+    let both = json!({ "deletion_allowed": false, "min_decryption_version": 2 });
     let (status, body) = ceph.send(&format!("{key}/config"), both).await?;
     assert!(status >= 400 && body.to_string().contains(WAITS), "{status} {body}");
-    assert_eq!(ceph.data(&format!("GET {key}"), Value::Null).await?["deletion_allowed"], false);
+    assert_eq!(ceph.data(&format!("GET {key}"), Value::Null).await?["deletion_allowed"], true);
     ceph.refused("DELETE transit/keys/bank", Value::Null, 403, "permission denied").await?;
     site.finish().await;
     Ok(())
