@@ -76,8 +76,11 @@ async fn an_application_signs_up_200_tenants_and_removes_them_and_touches_no_oth
     let said = site.command("doctor --production").1;
     assert!(said.contains("ok   own-keys: ") && said.contains("own keys of signup"), "{said}");
 
-    // Even with every usual action, nothing happens to another key without a second person.
+    // Another key is denied to it. With every usual action, it still waits for a second person.
     let foreign = "alias/tenants/not-its-own";
+    let tags = [("app", "signup"), ("team", "bank")]
+        .map(|(name, value)| json!({ "TagKey": name, "TagValue": value }));
+    refused(app.aws_call("CreateKey", json!({ "Tags": tags })).await, DENIED, "");
     let attempts = [
         ("CreateAlias", json!({ "AliasName": "alias/tenants/new", "TargetKeyId": other })),
         ("CreateAlias", json!({ "AliasName": "alias/bank", "TargetKeyId": own_key })),
