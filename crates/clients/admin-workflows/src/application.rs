@@ -139,6 +139,7 @@ pub async fn allow_application<C: Calls>(
     let mut user = find_principal_unless_deleted(calls, name, reuses_name).await?;
     let is_new = user.is_none() && !name.starts_with("role/");
     if is_new {
+        refuse_unless_user_can_be_set_up(calls, key, name, &operations).await?;
         let request = CreateUserRequest {
             principal_name: name.to_owned(),
             path: team.map(Team::path).unwrap_or_default(),
@@ -175,4 +176,39 @@ pub async fn allow_application<C: Calls>(
     let grant_id = granted.map_err(to_access_error)?.grant_id;
     let access_key = access_key.transpose().map_err(to_access_error)?;
     Ok(ApplicationAccess { grant_id, access_key, effect: grant_effect(calls, &user, &grant).await })
+}
+
+/// Fails before a user is created if its grant or its access key is certain to be refused.
+async fn refuse_unless_user_can_be_set_up<C: Calls>(
+    calls: &C,
+    key: &KeyMetadata,
+    name: &str,
+    operations: &[String],
+) -> Result<(), C::Error> {
+    let question = |operation: Operation, key_id: &str| LookUp {
+        operation: operation.to_string(),
+        key_id: key_id.to_owned(),
+        ..<_>::default()
+    };
+    let look_ups = vec![
+        question(Operation::CreateGrant, &key.key_id),
+        question(Operation::CreateAccessKey, ""),
+    ];
+    // A node of the previous release can't tell.
+    let denied = calls.call(CheckOwnRightsRequest { look_ups }).await.unwrap_or_default().denied;
+    // The calls below can only fail. They give the caller, and the audit log, the real refusal.
+    if !key.enabled || denied.first() == Some(&true) {
+        let grant = CreateGrantRequest {
+            key_id: key.key_id.clone(),
+            grantee_principal: name.to_owned(),
+            operations: operations.to_vec(),
+            dry_run: true,
+            ..<_>::default()
+        };
+        calls.call(grant).await?;
+    }
+    if denied.get(1) == Some(&true) {
+        calls.call(CreateAccessKeyRequest { principal: name.to_owned() }).await?;
+    }
+    Ok(())
 }

@@ -44,7 +44,7 @@ const TESTS: [(&str, RequiredPrograms, &[ExternalTool]); 16] = [
     ("monitoring", &[("faketime", "faketime"), ("strace", "strace")], &[]),
     ("services", SYSTEMD, &[]),
     ("kmip-clients", CEPH, &[]),
-    ("transit-clients", CEPH, &[tools::SOPS, tools::OPENTOFU]),
+    ("transit-clients", CEPH, &[tools::SOPS, tools::OPENTOFU, tools::NODE_JS]),
     ("archives", &[("rclone", "rclone")], &[]),
     ("moving", &[("jq", "jq")], &[]),
     ("disaster-recovery", &[("script", "bsdutils")], &[tools::AGE]),

@@ -32,6 +32,7 @@ pub(super) fn page() -> Vec<String> {
         row("audit events on a page", EVENTS_PAGE_MAX),
         section("Keys", &COLUMNS),
         row("aliases of a key", ALIASES_OF_KEY_MAX),
+        row("earlier keys that an alias remembers", EARLIER_KEYS_OF_ALIAS_MAX),
         row("characters of an alias", ALIAS_NAME_CHARS_MAX),
         row("tags of a key", TAGS_OF_KEY_MAX),
         row("characters of a tag's name", TAG_KEY_CHARS_MAX),

@@ -34,4 +34,5 @@ mod sessions;
 mod states;
 mod usage;
 mod waiver;
+mod whole_requests;
 mod world;

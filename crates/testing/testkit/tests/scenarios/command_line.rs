@@ -269,6 +269,14 @@ mod long_command_line {
             site.learn(file, fs::read(home.join(file)).unwrap().trim_ascii());
         }
 
+        let (_, vault) = out.split_once("VAULT_ADDR=https://").unwrap();
+        let address = vault.split(' ').next().unwrap();
+        let ca = fs::read(home.join("tls/ca.pem")).unwrap();
+        let http =
+            strongroom_testkit::AwsClient::new(&ca, address.parse().unwrap(), <_>::default());
+        let health = http.unwrap().http.get(format!("https://{address}/v1/sys/health")).send();
+        assert_eq!(health.await.unwrap().status(), 200, "it serves the transit API");
+
         let data_key = site.call(&["data-key", "--key-id", &key]).with_profiles(&profiles);
         let made = data_key.showing_a_secret().prints().await;
         let plaintext = BASE64.decode(field(&made, "plaintext").as_bytes()).unwrap();

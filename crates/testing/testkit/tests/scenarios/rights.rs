@@ -13,6 +13,7 @@ mod opposites;
 mod optional_look_ups;
 mod policy_versions;
 mod pruning;
+mod refused_changes;
 mod reused_names;
 mod second_person;
 mod sessions;

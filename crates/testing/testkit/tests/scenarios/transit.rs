@@ -4,7 +4,7 @@
 use data_encoding::BASE64;
 use futures::future::try_join_all;
 use serde_json::{Value, json};
-use strongroom_testkit::{Cluster, FrontProcess, TransitClient, evidence};
+use strongroom_testkit::{Cluster, FrontProcess, StatusExt as _, TransitClient, evidence};
 use strongroom_wire::v1::EventFilter;
 
 use crate::site::Site;
@@ -98,10 +98,68 @@ async fn a_ciphertext_is_a_blob_that_is_bound_to_its_key_and_context() -> anyhow
     assert_eq!(app.data("GET transit/keys/shop.orders", NOTHING).await?["latest_version"], 2);
 
     let events = evidence::events(&site.administrator(), EventFilter::default()).await?;
+    // The token of `key allow` may not make three of the look-ups, so they were skipped.
+    assert_eq!(events.iter().find(|event| event.kind == "denial"), None);
     for operation in ["CreateKey", "Encrypt", "ReEncrypt", "RetireKeyVersions"] {
         let event = events.iter().rfind(|it| it.operation == operation).unwrap();
         assert!(event.parameters.get("protocol").is_some_and(|it| it == "transit"), "{event:?}");
     }
+    site.finish().await;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_name_opens_the_ciphertexts_of_its_earlier_keys() -> anyhow::Result<()> {
+    let (site, root) = start("transit-moved", 1).await;
+    for line in [
+        "key create --alias old",
+        "key create --alias new",
+        "key create --alias foreign",
+        "alias create alias/orders old",
+    ] {
+        site.shell().expect_output(line, 0, "");
+    }
+    let token = allow(&site, "old", "app");
+    let app = client(&site, 1, &token);
+    site.shell().expect_output("key allow foreign --user app", 0, "");
+    let encrypt = async |name: &str| {
+        let request = json!({ "plaintext": "aGk=" });
+        let made = app.data(&format!("transit/encrypt/{name}"), request).await.unwrap();
+        json!({ "ciphertext": made["ciphertext"] })
+    };
+    let (old, foreign) = (encrypt("orders").await, encrypt("foreign").await);
+    site.shell().expect_output("alias update alias/orders new", 0, "");
+
+    let decrypt = "transit/decrypt/orders";
+    assert_eq!(app.data(decrypt, old.clone()).await?["plaintext"], "aGk=");
+    app.refused("transit/rewrap/orders", old.clone(), 403, "kms:ReEncryptTo").await?;
+    site.shell().expect_output("key allow new --user app", 0, "");
+    app.refused(decrypt, foreign, 400, "INCORRECT_KEY").await?;
+    let rewrapped = app.data("transit/rewrap/orders", old.clone()).await?;
+    let new = json!({ "ciphertext": rewrapped["ciphertext"] });
+    assert_eq!(app.data("transit/decrypt/new", new.clone()).await?["plaintext"], "aGk=");
+    let listed = site.json("alias list --prefix orders");
+    let old_id = &site.json("key show old")["key_metadata"]["key_id"];
+    assert_eq!(listed["aliases"][0]["earlier_key_ids"], json!([old_id]));
+
+    // The other protocols keep AWS's rule.
+    let blob = old["ciphertext"].as_str().unwrap().strip_prefix("vault:v1:");
+    let request = json!({ "ciphertext_blob": blob, "key_id": "alias/orders" });
+    let refusal = site.caller(&token).call("Crypto/Decrypt", request).await.unwrap_err();
+    assert_eq!(refusal.reason(), "INCORRECT_KEY");
+
+    // A disabled earlier key fails only its own items.
+    site.shell().expect_output("key disable old", 0, "");
+    let (status, body) = app.send(decrypt, json!({ "batch_input": [old, new] })).await?;
+    let results = &body["data"]["batch_results"];
+    assert_eq!((status, &results[1]["plaintext"]), (400, &json!("aGk=")), "{body}");
+    assert!(results[0]["error"].as_str().unwrap().contains("KEY_DISABLED"), "{body}");
+
+    // node-vault repeats the name in each body.
+    root.data("transit/keys/orders/rotate", json!({ "name": "orders" })).await?;
+    let config = "transit/keys/orders/config";
+    root.data(config, json!({ "min_encryption_version": 2 })).await?;
+    root.refused(config, json!({ "min_encryption_version": 1 }), 400, "0 or 2").await?;
     site.finish().await;
     Ok(())
 }
@@ -144,9 +202,9 @@ async fn ceph_creates_uses_and_deletes_the_key_of_a_bucket() -> anyhow::Result<(
             (404, json!({ "errors": [] }))
         );
     }
-    // One of the two races may straddle the end of a client token's period.
+    // A caller that loses a race leaves no key.
     let keys = site.administrator().call("Keys/ListKeys", json!({})).await?;
-    assert!(matches!(keys["keys"].as_array().unwrap().len(), 2 | 3), "{keys}");
+    assert_eq!(keys["keys"].as_array().unwrap().len(), 2, "{keys}");
 
     // The team reaches no key outside its own names.
     root.data("transit/keys/bank", NOTHING).await?;

@@ -58,10 +58,11 @@ async fn a_new_application_gets_its_key_under_the_second_person_rule() {
         $ strongroom key allow orders --user app
         $ $(sed -n 's/^next.*`\(strongroom access-key .*\)`.*/\1/p' error)
         $ test -s app.env
+        $ strongroom key list --output json | grep -c '"key_id"' > keys
         $ strongroom key create --alias second 2> error # fails
-        $ grep 'repeat the same call' error # fails
+        $ test $(strongroom key list --output json | grep -c '"key_id"') = $(cat keys)
         $ approve < error
-        $ $(sed -n 's/^error.*`\(.*\)`.*/\1/p' error)
+        $ strongroom key create --alias second
         $ strongroom key show second"#
     ))
     .await;
