@@ -21,11 +21,11 @@ PAGE = "transit.md"
 
 def install():
     python_packages("transit", PACKAGES)
-    sh(f"npm install --silent --ignore-scripts --no-audit --no-fund --prefix {TOOLS}/node-vault {NODE_VAULT}")
+    sh(f"PATH={TOOLS}/node/bin:$PATH npm install --silent --ignore-scripts --no-audit --no-fund --prefix {TOOLS}/node-vault {NODE_VAULT}")
 
 
 isolate(install)
-os.environ["PATH"] = f"{python_packages('transit', PACKAGES)}:{TOOLS}/sops/bin:{TOOLS}/tofu/bin:{os.environ['PATH']}"
+os.environ["PATH"] = f"{python_packages('transit', PACKAGES)}:{TOOLS}/sops/bin:{TOOLS}/tofu/bin:{TOOLS}/node/bin:{os.environ['PATH']}"
 site.addsitedir(*glob.glob(f"{TOOLS}/transit/lib/*/site-packages"))
 
 sh("echo 127.0.0.1 kms.example.org >>hosts")
