@@ -149,6 +149,8 @@ pub struct AuthenticatedCaller {
     /// Whether the caller's refusals have used up their budget on the deciding node. A batch then
     /// leaves refused items out of its audit event. It never affects what is allowed.
     pub is_over_refusal_budget: bool,
+    /// What the second-person rule needs to know about the request.
+    pub approval: approvals::ApprovalInputs,
 }
 
 impl AuthenticatedCaller {
@@ -343,6 +345,7 @@ pub(crate) fn authenticate_with_reads(
         via_service: None,
         iam_call: None,
         is_over_refusal_budget: false,
+        approval: <_>::default(),
         reads,
     }))
 }

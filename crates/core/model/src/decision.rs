@@ -342,6 +342,11 @@ impl<'a> DecisionReader<'a> {
         Ok(verified.ok().map(|verified| verified.principal.id))
     }
 
+    /// Returns what has been read so far.
+    pub(crate) fn reads(&self) -> &ReadSet {
+        &self.reads
+    }
+
     /// Returns the users and roles that have been read so far, including deleted ones.
     pub(crate) fn principals_read(&self) -> impl Iterator<Item = &Principal> {
         self.reads.found_rows()

@@ -206,6 +206,12 @@ pub enum Refusal {
     /// There is no pending change with this id.
     #[error("no such change waits: it was never asked for, was made or rejected, or has expired")]
     ChangeNotFound,
+    /// An approved plan does not cover this step.
+    #[error(
+        "the approved plan does not cover this step: it is not the next one, or its request or the \
+         cluster has changed since the plan was requested"
+    )]
+    NotInPlan,
     /// No audit feed has this name.
     #[error("no feed has this name")]
     FeedNotFound,

@@ -67,8 +67,10 @@ pub use access::access_keys::{
 };
 pub use access::approval_queue::{is_any_share_used_up, reject_changes_of_author};
 pub use access::approvals::{
-    ApprovalsView, approve_change, parse_approval_rule, pending_changes, reject_change,
-    set_approval_rule,
+    ApprovalInputs, ApprovalsView, NextStep, PendingChangeView, PlanRehearsal, PlanState,
+    RehearsedRequest, StepClaim, StepRequest, approve_change, decide_plan_step, next_step,
+    parse_approval_rule, pending_changes, reject_change, request_plan, set_approval_rule,
+    takes_plans,
 };
 pub use access::certificates::{
     RevocationChange, RevokedCertificates, change_revocation, find_certificate,
@@ -253,11 +255,11 @@ pub use rows::{
     ImportParameters, ImportedMaterial, InlinePolicy, JournalEntry, Key, KeyAliases, KeyGrants,
     KeyImports, KeyManager, KeyOrigin, KeyPolicy, KeyState, KeyTags, KeyTask, KeyVersionOrigin,
     LastBackup, LockOutRecord, ManagedPolicy, NameGeneration, NodeInvitation, ObjectStoreAccess,
-    PendingChange, PendingChanges, PendingImport, PolicyDetails, PolicyVersion, Principal,
-    PrincipalAttachments, PrincipalByName, PrincipalKind, RestorationInfo, RestoredKeyVersion,
-    RoleTokensGeneration, RoleTrust, RotationSchedule, RotationType, Row, ScheduledDeletion,
-    ScheduledKeyTask, ServiceKeys, StrictPermissions, TokenById, TokenRecord, TypedRow,
-    UserAccessKey,
+    PendingChange, PendingChanges, PendingImport, PendingStep, PendingStepsPiece, PolicyDetails,
+    PolicyVersion, Principal, PrincipalAttachments, PrincipalByName, PrincipalKind,
+    RestorationInfo, RestoredKeyVersion, RoleTokensGeneration, RoleTrust, RotationSchedule,
+    RotationType, Row, ScheduledDeletion, ScheduledKeyTask, ServiceKeys, StrictPermissions,
+    TokenById, TokenRecord, TypedRow, UserAccessKey,
 };
 pub use strongroom_base::{Region, RegionError};
 pub use strongroom_crypto::{KeySpec, KeyUsage, WrappingAlgorithm};

@@ -36,7 +36,9 @@ pub use access::{
     AttachedPolicies, FixedRoleState, Principal, PrincipalAttachments, PrincipalByName,
     PrincipalKind, RoleTokensGeneration, TokenById, TokenRecord,
 };
-pub use approvals::{ApprovalRule, Approver, PendingChange, PendingChanges};
+pub use approvals::{
+    ApprovalRule, Approver, PendingChange, PendingChanges, PendingStep, PendingStepsPiece,
+};
 pub use audit::{AuditArchive, AuditRetentionLimits, AuditSettings};
 pub use backups::{BackupRuns, BackupSchedule, LastBackup, ObjectStoreAccess};
 pub use certificates::{CallerCertificate, CertificateAuthority, NodeInvitation};
@@ -107,6 +109,7 @@ pub enum TypedRow {
     ApprovalRule(ApprovalRule),
     PendingChanges(PendingChanges),
     PendingChange(PendingChange),
+    PendingSteps(PendingStepsPiece),
     AccessKeyUse(AccessKeyLastUse),
     StrictPermissions(StrictPermissions),
     /// Contains the secret access key for the archive's object store.
@@ -208,6 +211,7 @@ rows! {
     ApprovalRule => ApprovalRule of ApprovalRule,
     PendingChanges => PendingChanges of PendingChanges,
     PendingChange => PendingChange of PendingChange,
+    PendingStepsPiece => PendingSteps of PendingSteps,
     AccessKeyLastUse => AccessKeyUse of AccessKeyUses,
     StrictPermissions => StrictPermissions of StrictPermissions,
     AuditSettings => AuditSettings of AuditSettings,
@@ -281,6 +285,7 @@ impl TypedRow {
             RowTable::ApprovalRule => Self::ApprovalRule(ApprovalRule::decode(plaintext)?),
             RowTable::PendingChanges => Self::PendingChanges(PendingChanges::decode(plaintext)?),
             RowTable::PendingChange => Self::PendingChange(PendingChange::decode(plaintext)?),
+            RowTable::PendingSteps => Self::PendingSteps(PendingStepsPiece::decode(plaintext)?),
             RowTable::AccessKeyUses => Self::AccessKeyUse(AccessKeyLastUse::decode(plaintext)?),
             RowTable::AuditFeeds => Self::AuditFeed(AuditFeed::decode(plaintext)?),
             RowTable::KmipObjects => Self::KmipObject(KmipObject::decode(plaintext)?),
@@ -366,6 +371,7 @@ impl TypedRow {
             Self::ApprovalRule(row) => SecretBytes::take_from(row.encode()),
             Self::PendingChanges(row) => SecretBytes::take_from(row.encode()),
             Self::PendingChange(row) => SecretBytes::take_from(row.encode()),
+            Self::PendingSteps(row) => SecretBytes::take_from(row.encode()),
             Self::AccessKeyUse(row) => SecretBytes::take_from(row.encode()),
             Self::StrictPermissions(row) => SecretBytes::take_from(row.encode()),
         }

@@ -479,6 +479,10 @@ pub const PENDING_CHANGES_OF_PERSON_MAX: usize = 20;
 pub const PENDING_CHANGES_OF_ROLE_MAX: usize = 40;
 /// Maximum number of one team's changes that are pending approval, so that room is left for others.
 pub const PENDING_CHANGES_OF_TEAM_MAX: usize = 15;
+/// Maximum number of steps in a plan that is approved as a whole. A person must read them all.
+pub const PLAN_STEPS_MAX: usize = 256;
+/// Maximum stored size of a plan's requests and descriptions. One transaction writes them all.
+pub const PLAN_BYTES_MAX: usize = 300 * 1024;
 /// Longest time for which a change can be pending approval: one week.
 pub const APPROVAL_HOURS_MAX: u32 = 168;
 /// Default time for which a change can be pending approval.

@@ -13,6 +13,7 @@ mod operation;
 mod property;
 mod reason;
 mod role;
+mod stored_requests;
 pub mod stored_text;
 mod table;
 
@@ -145,13 +146,11 @@ pub enum AllowedCallers {
     Cluster,
 }
 
-/// How a pending change of an operation is shown and completed.
+/// How a pending change of an operation is shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Approval {
     /// The line that the approver reads. A name in braces stands for that part of the change.
     pub title: &'static str,
-    /// Whether the request can be rebuilt from the parts of the change.
-    pub can_be_completed: bool,
 }
 
 /// Forces a rebuild when another checkout uses the same build directory (see `.cargo/config.toml`).

@@ -96,7 +96,7 @@ impl Operation {
         self.approval().is_some()
     }
 
-    /// Returns how a pending change is shown and completed, if the operation can need approval.
+    /// Returns how a pending change is shown, if the operation can need approval.
     #[must_use]
     pub const fn approval(self) -> Option<Approval> {
         match self.row().who {

@@ -272,6 +272,8 @@ reasons! {
     KeyVersionRetired = 394, "KEY_VERSION_RETIRED";
     /// The members' clocks have leapt ahead, and nobody has accepted that yet.
     ClockLeap = 395, "CLOCK_LEAP";
+    /// An approved plan does not cover this step.
+    NotInPlan = 396, "NOT_IN_PLAN";
   }
   unrecorded {
     /// A node already belongs to a cluster, so it can't form or restore one.

@@ -1,4 +1,4 @@
-//! Parsers for text that the cluster has stored: in audit events, the journal and pending changes.
+//! Parsers for text that the cluster has stored: in audit events and the journal.
 //!
 //! Stored text is never rewritten, so its wording is a format. No code parses the message of a
 //! response; a node sends a structured field instead.
@@ -59,39 +59,6 @@ pub mod journal {
     #[must_use]
     pub fn is_imported(value: &str) -> bool {
         value.starts_with(IMPORTED_PREFIX)
-    }
-}
-
-/// Parsers for the parts of a pending change.
-///
-/// Every release stores the parts as the text that the approver reads, because the request itself
-/// can contain a secret. An approval is valid only for a request with the same parts, so misparsing
-/// a part can't cause anything that nobody approved.
-pub mod change_part {
-    use std::str::FromStr;
-
-    /// Parses a part. Text of another form gives the default: `none` and `all` are the number 0.
-    #[must_use]
-    pub fn parse_value<T: FromStr + Default>(value: &str) -> T {
-        value.parse().unwrap_or_default()
-    }
-
-    /// Splits a comma-separated part into its items.
-    pub fn split_list(value: &str) -> impl Iterator<Item = &str> {
-        value.split(", ")
-    }
-
-    /// Parses a `key=value` pair of an encryption context. Returns `None` for `a=b=c`, which is
-    /// ambiguous.
-    #[must_use]
-    pub fn parse_context_pair(value: &str) -> Option<(&str, &str)> {
-        value.split_once('=').filter(|(_, value)| !value.contains('='))
-    }
-
-    /// Returns the tag's key if the part with this name is a tag.
-    #[must_use]
-    pub fn tag_key(name: &str) -> Option<&str> {
-        name.strip_prefix("tag ")
     }
 }
 

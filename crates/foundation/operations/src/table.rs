@@ -35,10 +35,7 @@ macro_rules! operations {
         $(#[$doc:meta])*
         $name:ident = $number:literal: $kind:ident $(of $single:ident)?, $service:ident,
         [$($trace:ident $(($access:ident, $undo:ident))?),*], $key_handling:ident,
-        $who:ident $((
-            $roles:ident, [$($action:ident),+]
-            $(, $title:literal $(, $request:ident $({ $($field:ident: $part:literal),* })?)?)?
-        ))?,
+        $who:ident $(($roles:ident, [$($action:ident),+] $(, $title:literal)?))?,
         $call:expr;
     )*) => {
         /// Something that the cluster does, under its AWS KMS name if it has one.
@@ -74,7 +71,7 @@ macro_rules! operations {
                                 $(SideEffect::$trace $((AccessEffect::$access, Undo::$undo))?),*
                             ],
                             key_handling: KeyHandling::$key_handling,
-                            who: $who $(($roles $(, $title $(, stringify!($request))?)?))?,
+                            who: $who $(($roles $(, $title)?))?,
                             call: $call,
                         }
                     },)*
@@ -88,16 +85,6 @@ macro_rules! operations {
         macro_rules! with_required_actions {
             ($apply:ident) => {
                 $apply! { $($name: [$($($action),+)?];)* }
-            };
-        }
-
-        /// Lends the requests that complete approved changes to the crate that sends them.
-        /// `with_approved_requests!(other)` expands to
-        /// `other! { EnableKey: EnableKeyRequest { key_id: "key" }; TagUser: TagUserRequest; … }`.
-        #[macro_export]
-        macro_rules! with_approved_requests {
-            ($apply:ident) => {
-                $apply! { $($($($($name: $request $({ $($field: $part),* })?;)?)?)?)* }
             };
         }
     };
@@ -131,19 +118,9 @@ const fn roles(roles: &'static [Role]) -> AllowedCallers {
 }
 
 /// Allows an operation in the operations table to these fixed roles, subject to approval under the
-/// second-person rule. `approval complete` rebuilds the request from the pending change.
-const fn second_person(
-    roles: &'static [Role],
-    title: &'static str,
-    _request_type: &str,
-) -> AllowedCallers {
-    AllowedCallers::Roles { roles, approval: Some(Approval { title, can_be_completed: true }) }
-}
-
-/// Like [`second_person`], but the requester must send the request again after the approval. Most
-/// such requests contain more than the cluster stores.
-const fn second_person_resend(roles: &'static [Role], title: &'static str) -> AllowedCallers {
-    AllowedCallers::Roles { roles, approval: Some(Approval { title, can_be_completed: false }) }
+/// second-person rule.
+const fn second_person(roles: &'static [Role], title: &'static str) -> AllowedCallers {
+    AllowedCallers::Roles { roles, approval: Some(Approval { title }) }
 }
 
 /// Describes a gRPC call in the operations table that can be sent to any node.
@@ -165,22 +142,19 @@ const fn one_node(name: &'static str) -> Option<CallSpec> {
 //     SHARES
 //     CLUSTER
 //     roles(FIXED_ROLES, [policy actions])
-//     second_person(FIXED_ROLES, [policy actions], "title", Request { field: "part", … })
-//     second_person_resend(FIXED_ROLES, [policy actions], "title")
+//     second_person(FIXED_ROLES, [policy actions], "title")
 //
-// A part is a value that the decision gives its `ChangeRequest`. A request without braces is built
-// by its `From<PendingChangeParts>` in `admin-workflows`.
+// A name in braces in a title stands for a value that the decision gives its `ChangeRequest`.
 operations! {
     CreateKey = 1: Administration, Kms, [NewMaterial], NoKey,
-        second_person_resend(ADMINISTRATOR, [CreateKey], "Create a key with the alias {alias}"),
+        second_person(ADMINISTRATOR, [CreateKey], "Create a key with the alias {alias}"),
         any_node("Keys/CreateKey", ChangesAsAsked);
     DescribeKey = 2: Administration, Kms, [], AnyState,
         roles(ANY_ROLE, [DescribeKey]), any_node("Keys/DescribeKey", Reads);
     ListKeys = 3: Administration, Kms, [], NoKey,
         roles(ANY_ROLE, [ListKeys]), any_node("Keys/ListKeys", Reads);
     EnableKey = 4: Administration, Kms, [Change(OnlyGives, Journal)], EnablesKey,
-        second_person(ADMINISTRATOR, [EnableKey], "Enable the key {key}",
-            EnableKeyRequest { key_id: "key" }),
+        second_person(ADMINISTRATOR, [EnableKey], "Enable the key {key}"),
         any_node("Keys/EnableKey", Changes);
     DisableKey = 5: Administration, Kms, [Change(Revokes, Journal)], DisablesKey,
         roles(ADMINISTRATOR, [DisableKey]), any_node("Keys/DisableKey", Changes);
@@ -189,10 +163,7 @@ operations! {
     ScheduleKeyDeletion = 16: Administration, Kms, [Change(Revokes, CancelKeyDeletion)],
         SchedulesDeletion,
         second_person(ADMINISTRATOR, [ScheduleKeyDeletion],
-            "Delete the key {key} after {waiting_period_in_days} days",
-            ScheduleKeyDeletionRequest {
-                key_id: "key", pending_window_in_days: "waiting_period_in_days", alias_name: "alias"
-            }),
+            "Delete the key {key} after {waiting_period_in_days} days"),
         any_node("Keys/ScheduleKeyDeletion", Changes);
     /// Cancels the scheduled deletion of a key.
     CancelKeyDeletion = 17: Administration, Kms, [Change(MayRevoke, Journal)], CancelsDeletion,
@@ -202,15 +173,11 @@ operations! {
         CLUSTER, NO_CALL;
     /// Turns on automatic rotation of a key.
     EnableKeyRotation = 19: Administration, Kms, [Change(MayRevoke, Journal)], UsesKey,
-        second_person(ADMINISTRATOR, [EnableKeyRotation], "Rotate the key {key} later",
-            EnableKeyRotationRequest {
-                key_id: "key", rotation_period_in_days: "rotation_period_in_days"
-            }),
+        second_person(ADMINISTRATOR, [EnableKeyRotation], "Rotate the key {key} later"),
         any_node("Keys/EnableKeyRotation", Changes);
     /// Turns off automatic rotation of a key.
     DisableKeyRotation = 20: Administration, Kms, [Change(MayRevoke, Journal)], UsesKey,
-        second_person(ADMINISTRATOR, [DisableKeyRotation], "Stop rotating the key {key}",
-            DisableKeyRotationRequest { key_id: "key" }),
+        second_person(ADMINISTRATOR, [DisableKeyRotation], "Stop rotating the key {key}"),
         any_node("Keys/DisableKeyRotation", Changes);
     /// Creates a new key version immediately.
     RotateKeyOnDemand = 21: Administration, Kms, [NewMaterial], UsesKey,
@@ -237,29 +204,24 @@ operations! {
         roles(ADMINISTRATOR, [UpdateKeyDescription]),
         any_node("Keys/UpdateKeyDescription", Changes);
     CreateAlias = 33: Administration, Kms, [Change(MayRevoke, Journal)], EditsKey,
-        second_person(ADMINISTRATOR, [CreateAlias], "Give the alias {alias} to the key {key}",
-            CreateAliasRequest { alias_name: "alias", target_key_id: "key" }),
+        second_person(ADMINISTRATOR, [CreateAlias], "Give the alias {alias} to the key {key}"),
         any_node("Keys/CreateAlias", Changes);
     /// Points an alias to another key.
     UpdateAlias = 34: Administration, Kms, [Change(MayRevoke, Journal)], EditsKey,
-        second_person(ADMINISTRATOR, [UpdateAlias], "Move the alias {alias} to the key {key}",
-            UpdateAliasRequest { alias_name: "alias", target_key_id: "key" }),
+        second_person(ADMINISTRATOR, [UpdateAlias], "Move the alias {alias} to the key {key}"),
         any_node("Keys/UpdateAlias", Changes);
     DeleteAlias = 35: Administration, Kms, [Change(MayRevoke, Journal)], AnyState,
-        second_person(ADMINISTRATOR, [DeleteAlias], "Delete the alias {alias}",
-            DeleteAliasRequest { alias_name: "alias" }),
+        second_person(ADMINISTRATOR, [DeleteAlias], "Delete the alias {alias}"),
         any_node("Keys/DeleteAlias", Changes);
     ListAliases = 36: Administration, Kms, [], AnyState,
         roles(ANY_ROLE, [ListAliases]), any_node("Keys/ListAliases", Reads);
     /// Adds tags to a key.
     TagResource = 37: Administration, Kms, [Change(MayRevoke, Journal)], EditsKey,
-        second_person(ADMINISTRATOR, [TagResource], "Change the tags of the key {key} to these",
-            TagResourceRequest),
+        second_person(ADMINISTRATOR, [TagResource], "Change the tags of the key {key} to these"),
         any_node("Keys/TagResource", Changes);
     /// Removes tags from a key.
     UntagResource = 38: Administration, Kms, [Change(MayRevoke, Journal)], EditsKey,
-        second_person(ADMINISTRATOR, [UntagResource], "Leave the key {key} only these tags",
-            UntagResourceRequest),
+        second_person(ADMINISTRATOR, [UntagResource], "Leave the key {key} only these tags"),
         any_node("Keys/UntagResource", Changes);
     /// Lists the tags of a key.
     ListResourceTags = 39: Administration, Kms, [], AnyState,
@@ -272,12 +234,12 @@ operations! {
     /// Imports key material.
     ImportKeyMaterial = 41: Administration, Kms, [Change(MayRevoke, Journal), KnownMaterial],
         ImportsMaterial,
-        second_person_resend(ADMINISTRATOR, [ImportKeyMaterial], "Import key material"),
+        second_person(ADMINISTRATOR, [ImportKeyMaterial], "Import key material"),
         any_node("Keys/ImportKeyMaterial", Changes);
     /// Deletes imported key material.
     DeleteImportedKeyMaterial = 42: Administration, Kms, [Change(Revokes, Journal)],
         DeletesMaterial,
-        second_person_resend(ADMINISTRATOR, [DeleteImportedKeyMaterial],
+        second_person(ADMINISTRATOR, [DeleteImportedKeyMaterial],
             "Delete the imported material of the key {key}"),
         any_node("Keys/DeleteImportedKeyMaterial", Changes);
     /// The cluster deletes imported key material that has expired.
@@ -300,17 +262,11 @@ operations! {
         roles(READERS, [GetKeyPolicy]), any_node("Keys/GetKeyPolicy", Reads);
     /// Sets the policy of a key.
     PutKeyPolicy = 52: Administration, Kms, [Change(MayRevoke, Journal)], AnyState,
-        second_person(ADMINISTRATOR, [PutKeyPolicy], "Change the policy of the key {key}",
-            PutKeyPolicyRequest {
-                key_id: "key",
-                policy: "policy",
-                bypass_policy_lockout_safety_check: "bypass_policy_lockout_safety_check"
-            }),
+        second_person(ADMINISTRATOR, [PutKeyPolicy], "Change the policy of the key {key}"),
         any_node("Keys/PutKeyPolicy", Changes);
     /// Lets a principal use a key for some operations.
     CreateGrant = 53: Administration, Kms, [Change(OnlyGives, RevokeGrant)], GrantsKey,
-        second_person(ADMINISTRATOR, [CreateGrant], "Let {grantee} use the key {key}",
-            CreateGrantRequest),
+        second_person(ADMINISTRATOR, [CreateGrant], "Let {grantee} use the key {key}"),
         any_node("Keys/CreateGrant", Changes);
     /// Lists the grants of a key.
     ListGrants = 54: Administration, Kms, [], AnyState,
@@ -329,12 +285,11 @@ operations! {
         roles(READERS, [ListKeyPolicies]), any_node("Keys/ListKeyPolicies", Reads);
     /// Creates a replica of a multi-Region key in another region.
     ReplicateKey = 59: Administration, Kms, [Change(MayRevoke, Journal), KnownMaterial], UsesKey,
-        second_person_resend(ADMINISTRATOR, [ReplicateKey], "Replicate key"),
+        second_person(ADMINISTRATOR, [ReplicateKey], "Replicate key"),
         any_node("Keys/ReplicateKey", Changes);
     /// Changes the primary region of a multi-Region key.
     UpdatePrimaryRegion = 60: Administration, Kms, [Change(MayRevoke, Journal)], UsesKey,
-        second_person(ADMINISTRATOR, [UpdatePrimaryRegion], "Update primary region",
-            UpdatePrimaryRegionRequest { key_id: "key", primary_region: "region" }),
+        second_person(ADMINISTRATOR, [UpdatePrimaryRegion], "Update primary region"),
         any_node("Keys/UpdatePrimaryRegion", Changes);
     /// One region sends the state of a multi-Region key to another. Both regions record it.
     SynchronizeMultiRegionKey = 61: Administration, Kms, [Change(MayRevoke, Journal)], NoKey,
@@ -343,8 +298,7 @@ operations! {
     /// Stops synchronising a multi-Region key with another region.
     // Like `UpdatePrimaryRegion`, it determines which region has the primary key.
     ForgetRegion = 62: Administration, Kms, [Change(MayRevoke, Journal)], EditsKey,
-        second_person(ADMINISTRATOR, [UpdatePrimaryRegion], "Forget region",
-            ForgetRegionRequest { key_id: "key", region: "region" }),
+        second_person(ADMINISTRATOR, [UpdatePrimaryRegion], "Forget region"),
         any_node("Keys/ForgetRegion", Changes);
     /// Lists custom key stores. The list is always empty.
     DescribeCustomKeyStores = 63: Administration, Kms, [], NoKey,
@@ -455,8 +409,7 @@ operations! {
     /// A KMIP client schedules the deletion of an object.
     KmipDestroy = 108: Administration, Kms, [Change(Revokes, Journal)], NoKey,
         second_person(NO_ROLE, [KmipDestroy],
-            "Delete the KMIP object {object} of {user} after 30 days",
-            UpdateKmipObjectRequest),
+            "Delete the KMIP object {object} of {user} after 30 days"),
         NO_CALL;
     /// A KMIP client has the cluster encrypt data.
     KmipEncrypt = 109: Use, Kms, [], NoKey,
@@ -470,8 +423,7 @@ operations! {
     /// Disables or enables a KMIP object, or schedules or cancels its deletion.
     UpdateKmipObject = 113: Administration, Kms, [Change(MayRevoke, Journal)], NoKey,
         second_person(ADMINISTRATOR, [UpdateKmipObject],
-            "{change}: the KMIP object {object} of {user}",
-            UpdateKmipObjectRequest),
+            "{change}: the KMIP object {object} of {user}"),
         any_node("Kmip/UpdateKmipObject", Changes);
 
     /// Lists audit events.
@@ -491,12 +443,11 @@ operations! {
         roles(READERS, [ListEvents]), any_node("Audit/GetAuditSettings", Reads);
     /// Sets how many events the nodes keep.
     SetAuditRetention = 133: Administration, Kms, [Change(MayRevoke, Journal)], NoKey,
-        second_person(ADMINISTRATOR, [SetAuditRetention], "Set audit retention",
-            SetAuditRetentionRequest),
+        second_person(ADMINISTRATOR, [SetAuditRetention], "Set audit retention"),
         any_node("Audit/SetAuditRetention", Changes);
     /// Sets or removes the archive location for audit events.
     SetAuditArchive = 134: Administration, Kms, [Change(MayRevoke, Journal)], NoKey,
-        second_person_resend(ADMINISTRATOR, [SetAuditArchive], "Set audit archive"),
+        second_person(ADMINISTRATOR, [SetAuditArchive], "Set audit archive"),
         one_node("Audit/SetAuditArchive");
     /// The cluster has written events to the archive, or has failed to.
     ArchiveEvents = 135: Administration, Kms, [Upkeep], NoKey,
@@ -506,11 +457,10 @@ operations! {
         CLUSTER, NO_CALL;
     /// Creates or replaces an audit feed.
     CreateAuditFeed = 137: Administration, Kms, [Change(MayRevoke, DeleteAuditFeed)], NoKey,
-        second_person_resend(ADMINISTRATOR, [CreateAuditFeed], "Create audit feed"),
+        second_person(ADMINISTRATOR, [CreateAuditFeed], "Create audit feed"),
         one_node("Audit/CreateAuditFeed");
     DeleteAuditFeed = 138: Administration, Kms, [Change(MayRevoke, Journal)], NoKey,
-        second_person(ADMINISTRATOR, [DeleteAuditFeed], "Delete audit feed",
-            DeleteAuditFeedRequest { name: "name" }),
+        second_person(ADMINISTRATOR, [DeleteAuditFeed], "Delete audit feed"),
         any_node("Audit/DeleteAuditFeed", Changes);
     ListAuditFeeds = 139: Administration, Kms, [], NoKey,
         roles(READERS, [ListEvents]), any_node("Audit/ListAuditFeeds", Reads);
@@ -522,7 +472,7 @@ operations! {
         CLUSTER, NO_CALL;
     /// Changes, resumes or rewinds a feed.
     UpdateAuditFeed = 142: Administration, Kms, [Change(MayRevoke, Journal)], NoKey,
-        second_person_resend(ADMINISTRATOR, [CreateAuditFeed], "Update audit feed"),
+        second_person(ADMINISTRATOR, [CreateAuditFeed], "Update audit feed"),
         one_node("Audit/UpdateAuditFeed");
 
     /// Creates a new barrier and audit epoch.
@@ -530,7 +480,7 @@ operations! {
         roles(ADMINISTRATOR, [RotateBarrier]), any_node("Cluster/RotateBarrier", Changes);
     /// Removes an epoch from the keyring once nothing is encrypted under it.
     DropBarrierEpoch = 193: Administration, Kms, [Change(MayRevoke, Journal)], NoKey,
-        second_person_resend(ADMINISTRATOR, [DropBarrierEpoch], "Drop barrier epoch"),
+        second_person(ADMINISTRATOR, [DropBarrierEpoch], "Drop barrier epoch"),
         any_node("Cluster/DropEpoch", Changes);
     /// Lists the epochs, and the number of rows or audit bodies encrypted under each.
     ListEpochs = 194: Administration, Kms, [], NoKey,
@@ -553,25 +503,22 @@ operations! {
         CLUSTER, NO_CALL;
     /// Lets a node join the cluster.
     AddMember = 201: Administration, Kms, [Change(MayRevoke, Journal)], NoKey,
-        second_person_resend(ADMINISTRATOR, [AddMember], "Add the node {node}"),
+        second_person(ADMINISTRATOR, [AddMember], "Add the node {node}"),
         any_node("Cluster/AddMember", ChangesOnce);
     /// Lets a node join, and removes another member once the new one has replaced it.
     // Requested by `AddMember` with `replaces`.
     ReplaceMember = 202: Administration, Kms, [Change(MayRevoke, Journal)], NoKey,
-        second_person_resend(ADMINISTRATOR, [ReplaceMember], "Replace member"),
+        second_person(ADMINISTRATOR, [ReplaceMember], "Replace member"),
         NO_CALL;
     RemoveMember = 203: Administration, Kms, [Change(Revokes, Journal)], NoKey,
-        second_person(ADMINISTRATOR, [RemoveMember], "Remove the node {node}",
-            RemoveMemberRequest {
-                node_id: "node", accept_loss_of_quorum: "accept_loss_of_quorum"
-            }),
+        second_person(ADMINISTRATOR, [RemoveMember], "Remove the node {node}"),
         any_node("Cluster/RemoveMember", ChangesOnce);
     /// Returns a summary of the cluster's contents and recent activity.
     GetOverview = 204: Administration, Kms, [], NoKey,
         roles(ANY_ROLE, [ListKeys]), any_node("Cluster/GetOverview", Reads);
     /// Sets the cluster's own CA.
     SetCertificateAuthority = 208: Administration, Kms, [Change(MayRevoke, Journal)], NoKey,
-        second_person_resend(ADMINISTRATOR, [SetCertificateAuthority], "Set certificate authority"),
+        second_person(ADMINISTRATOR, [SetCertificateAuthority], "Set certificate authority"),
         any_node("Certificates/SetCertificateAuthority", Changes);
     /// Returns the certificate of the cluster's CA.
     GetCertificateAuthority = 209: Administration, Kms, [], NoKey,
@@ -579,7 +526,7 @@ operations! {
         any_node("Certificates/GetCertificateAuthority", Reads);
     /// Removes the cluster's CA.
     RemoveCertificateAuthority = 210: Administration, Kms, [Change(MayRevoke, Journal)], NoKey,
-        second_person_resend(ADMINISTRATOR, [RemoveCertificateAuthority],
+        second_person(ADMINISTRATOR, [RemoveCertificateAuthority],
             "Remove certificate authority"),
         any_node("Certificates/RemoveCertificateAuthority", Changes);
     /// Creates an invitation, with which a new node gets its certificate.
@@ -594,14 +541,12 @@ operations! {
         CLUSTER, NO_CALL;
     /// Sets the schedule for automatic backups.
     SetBackupSchedule = 216: Administration, Kms, [Change(MayRevoke, Journal)], NoKey,
-        second_person(ADMINISTRATOR, [SetBackupSchedule], "Set backup schedule",
-            SetBackupScheduleRequest),
+        second_person(ADMINISTRATOR, [SetBackupSchedule], "Set backup schedule"),
         one_node("Backup/SetBackupSchedule");
     GetBackupSchedule = 217: Administration, Kms, [], NoKey,
         roles(READERS, [GetBackupSchedule]), one_node("Backup/GetBackupSchedule");
     RemoveBackupSchedule = 218: Administration, Kms, [Change(MayRevoke, Journal)], NoKey,
-        second_person(ADMINISTRATOR, [RemoveBackupSchedule], "Remove backup schedule",
-            RemoveBackupScheduleRequest {}),
+        second_person(ADMINISTRATOR, [RemoveBackupSchedule], "Remove backup schedule"),
         one_node("Backup/RemoveBackupSchedule");
     /// The cluster creates a scheduled backup, or fails to.
     RunBackupSchedule = 219: Administration, Kms, [Upkeep], NoKey,
@@ -615,14 +560,12 @@ operations! {
         any_node("Certificates/RevokeCertificate", Changes);
     /// Undoes the revocation of a caller's certificate.
     ReinstateCertificate = 226: Administration, Iam, [Change(MayRevoke, RevokeCertificate)], NoKey,
-        second_person(ADMINISTRATOR, [ReinstateCertificate], "Reinstate certificate",
-            ReinstateCertificateRequest { certificate_id: "certificate_id" }),
+        second_person(ADMINISTRATOR, [ReinstateCertificate], "Reinstate certificate"),
         any_node("Certificates/ReinstateCertificate", Changes);
 
     CreateToken = 256: Administration, Iam, [Change(OnlyGives, RevokeToken)], NoKey,
         second_person(ADMINISTRATOR, [CreateToken],
-            "Create a token with the role {role} for {user}",
-            CreateTokenRequest),
+            "Create a token with the role {role} for {user}"),
         any_node("Access/CreateToken", Changes);
     ListTokens = 257: Administration, Iam, [], NoKey,
         roles(READERS, [ListTokens]), any_node("Access/ListTokens", Reads);
@@ -632,8 +575,7 @@ operations! {
         roles(ADMINISTRATOR, [RevokeToken]), any_node("Access/RevokeToken", ChangesAsAsked);
     /// Gives a principal a fixed role.
     AttachRole = 259: Administration, Iam, [Change(MayRevoke, Journal)], NoKey,
-        second_person(ADMINISTRATOR, [AttachRole], "Let {user} have tokens with the role {role}",
-            AttachRoleRequest),
+        second_person(ADMINISTRATOR, [AttachRole], "Let {user} have tokens with the role {role}"),
         any_node("Access/AttachRole", Changes);
     /// Removes a fixed role from a principal.
     // Not safe to retry: somebody may have attached the role again in between.
@@ -644,35 +586,28 @@ operations! {
         roles(ANY_ROLE, [WhoAmI]), any_node("Access/WhoAmI", Reads);
     /// Creates a policy, or replaces its document.
     PutPolicy = 264: Administration, Iam, [Change(MayRevoke, Journal)], NoKey,
-        second_person(ADMINISTRATOR, [PutPolicy], "Set the policy {policy}",
-            PutPolicyRequest {
-                policy_name: "policy", document: "document", replaced_version: "replaced_version"
-            }),
+        second_person(ADMINISTRATOR, [PutPolicy], "Set the policy {policy}"),
         any_node("Policies/PutPolicy", Changes);
     GetPolicy = 265: Administration, Iam, [], NoKey,
         roles(READERS, [GetPolicy]), any_node("Policies/GetPolicy", Reads);
     ListPolicies = 266: Administration, Iam, [], NoKey,
         roles(READERS, [ListPolicies]), any_node("Policies/ListPolicies", Reads);
     DeletePolicy = 267: Administration, Iam, [Change(MayRevoke, Journal)], NoKey,
-        second_person(ADMINISTRATOR, [DeletePolicy], "Delete the policy {policy}",
-            DeletePolicyRequest { policy_name: "policy" }),
+        second_person(ADMINISTRATOR, [DeletePolicy], "Delete the policy {policy}"),
         any_node("Policies/DeletePolicy", Changes);
     /// Attaches a policy to a user or a group.
     AttachPolicy = 268: Administration, Iam, [Change(MayRevoke, DetachPolicy)], NoKey,
         second_person(ADMINISTRATOR, [AttachPolicy],
-            "Give the policy {policy} to {principal}{group}",
-            AttachPolicyRequest),
+            "Give the policy {policy} to {principal}{group}"),
         any_node("Policies/AttachPolicy", Changes);
     /// Detaches a policy from a user or a group.
     DetachPolicy = 269: Administration, Iam, [Change(Revokes, Journal)], NoKey,
         second_person(ADMINISTRATOR, [DetachPolicy],
-            "Take the policy {policy} from {principal}{group}",
-            DetachPolicyRequest),
+            "Take the policy {policy} from {principal}{group}"),
         any_node("Policies/DetachPolicy", Changes);
     /// Limits what policies can allow a user, or removes that limit.
     SetPermissionsBoundary = 270: Administration, Iam, [Change(MayRevoke, Journal)], NoKey,
-        second_person(ADMINISTRATOR, [SetPermissionsBoundary], "Set permissions boundary",
-            SetPermissionsBoundaryRequest),
+        second_person(ADMINISTRATOR, [SetPermissionsBoundary], "Set permissions boundary"),
         any_node("Policies/SetPermissionsBoundary", Changes);
     CreateGroup = 271: Administration, Iam, [Change(OnlyGives, Journal)], NoKey,
         roles(ADMINISTRATOR, [CreateGroup]), any_node("Policies/CreateGroup", Changes);
@@ -684,13 +619,11 @@ operations! {
     DeleteGroup = 274: Administration, Iam, [Change(MayRevoke, Journal)], NoKey,
         roles(ADMINISTRATOR, [DeleteGroup]), any_node("Policies/DeleteGroup", Changes);
     AddUserToGroup = 275: Administration, Iam, [Change(MayRevoke, RemoveFromGroup)], NoKey,
-        second_person(ADMINISTRATOR, [AddUserToGroup], "Add {principal} to the group {group}",
-            AddUserToGroupRequest { group_name: "group", principal: "principal" }),
+        second_person(ADMINISTRATOR, [AddUserToGroup], "Add {principal} to the group {group}"),
         any_node("Policies/AddUserToGroup", Changes);
     RemoveUserFromGroup = 276: Administration, Iam, [Change(Revokes, Journal)], NoKey,
         second_person(ADMINISTRATOR, [RemoveUserFromGroup],
-            "Remove {principal} from the group {group}",
-            RemoveUserFromGroupRequest { group_name: "group", principal: "principal" }),
+            "Remove {principal} from the group {group}"),
         any_node("Policies/RemoveUserFromGroup", Changes);
     /// Returns a user with its roles, policies and groups.
     GetUser = 277: Administration, Iam, [], NoKey,
@@ -699,49 +632,41 @@ operations! {
         roles(READERS, [ListUsers]), any_node("Policies/ListUsers", Reads);
     /// Adds tags to a user.
     TagUser = 279: Administration, Iam, [Change(MayRevoke, Journal)], NoKey,
-        second_person(ADMINISTRATOR, [TagUser], "Tag user",
-            TagUserRequest),
+        second_person(ADMINISTRATOR, [TagUser], "Tag user"),
         any_node("Policies/TagUser", Changes);
     /// Removes tags from a user.
     UntagUser = 280: Administration, Iam, [Change(MayRevoke, Journal)], NoKey,
-        second_person(ADMINISTRATOR, [UntagUser], "Untag user",
-            UntagUserRequest),
+        second_person(ADMINISTRATOR, [UntagUser], "Untag user"),
         any_node("Policies/UntagUser", Changes);
     /// Reports what a user may do, and why.
     SimulatePrincipalPolicy = 281: Administration, Iam, [], NoKey,
         roles(READERS, [SimulatePrincipalPolicy]),
         any_node("Policies/SimulatePrincipalPolicy", Reads);
     CreateUser = 282: Administration, Iam, [Change(OnlyGives, Journal)], NoKey,
-        second_person(ADMINISTRATOR, [CreateUser], "Create the user {user} with these tags",
-            CreateUserRequest),
+        second_person(ADMINISTRATOR, [CreateUser], "Create the user {user} with these tags"),
         any_node("Policies/CreateUser", Changes);
     DeleteUser = 283: Administration, Iam, [Change(Revokes, Journal)], NoKey,
-        second_person(ADMINISTRATOR, [DeleteUser], "Delete the user {principal}",
-            DeleteUserRequest { principal: "principal", pruned_by: "pruned_by" }),
+        second_person(ADMINISTRATOR, [DeleteUser], "Delete the user {principal}"),
         any_node("Policies/DeleteUser", Changes);
     /// Sets whether a client certificate alone authenticates a user.
     SetCertificateLogin = 284: Administration, Iam, [Change(MayRevoke, EndCertificateLogin)], NoKey,
-        second_person(ADMINISTRATOR, [SetCertificateLogin], "Let {user} sign in with a certificate",
-            SetCertificateLoginRequest),
+        second_person(ADMINISTRATOR, [SetCertificateLogin], "Let {user} sign in with a certificate"),
         any_node("Policies/SetCertificateLogin", Changes);
     CreateAccessKey = 288: Administration, Iam, [Change(OnlyGives, DeactivateNewAccessKey)], NoKey,
-        second_person(ADMINISTRATOR, [CreateAccessKey], "Create an access key for {user}",
-            CreateAccessKeyRequest { principal: "user" }),
+        second_person(ADMINISTRATOR, [CreateAccessKey], "Create an access key for {user}"),
         any_node("Access/CreateAccessKey", Changes);
     /// Lists the access keys of a user.
     ListAccessKeys = 289: Administration, Iam, [], NoKey,
         roles(READERS, [ListAccessKeys]), any_node("Access/ListAccessKeys", Reads);
     /// Activates or deactivates an access key.
     UpdateAccessKey = 290: Administration, Iam, [Change(Revokes, DeactivateAccessKey)], NoKey,
-        second_person(ADMINISTRATOR, [UpdateAccessKey], "Activate the access key {access_key_id}",
-            UpdateAccessKeyRequest),
+        second_person(ADMINISTRATOR, [UpdateAccessKey], "Activate the access key {access_key_id}"),
         any_node("Access/UpdateAccessKey", Changes);
     DeleteAccessKey = 291: Administration, Iam, [Change(Revokes, Journal)], NoKey,
         roles(ADMINISTRATOR, [DeleteAccessKey]), any_node("Access/DeleteAccessKey", Changes);
     /// Creates a role that callers assume.
     CreateRole = 296: Administration, Iam, [Change(OnlyGives, DeleteRole)], NoKey,
-        second_person(ADMINISTRATOR, [CreateRole], "Create the role {role}",
-            CreateRoleRequest),
+        second_person(ADMINISTRATOR, [CreateRole], "Create the role {role}"),
         any_node("Policies/CreateRole", Changes);
     GetRole = 297: Administration, Iam, [], NoKey,
         roles(READERS, [GetRole]), any_node("Policies/GetRole", Reads);
@@ -749,12 +674,10 @@ operations! {
         roles(READERS, [ListRoles]), any_node("Policies/ListRoles", Reads);
     /// Changes a role, such as its trust policy.
     UpdateRole = 299: Administration, Iam, [Change(MayRevoke, Journal)], NoKey,
-        second_person(ADMINISTRATOR, [UpdateRole], "Change the role {role}",
-            UpdateRoleRequest),
+        second_person(ADMINISTRATOR, [UpdateRole], "Change the role {role}"),
         any_node("Policies/UpdateRole", Changes);
     DeleteRole = 300: Administration, Iam, [Change(Revokes, Journal)], NoKey,
-        second_person(ADMINISTRATOR, [DeleteRole], "Delete {principal}",
-            DeleteRoleRequest { role: "principal", pruned_by: "pruned_by" }),
+        second_person(ADMINISTRATOR, [DeleteRole], "Delete {principal}"),
         any_node("Policies/DeleteRole", Changes);
     /// Revokes all sessions of a role.
     RevokeSessions = 301: Administration, Iam, [Change(Revokes, Journal)], NoKey,
@@ -766,8 +689,7 @@ operations! {
         roles(ADMINISTRATOR, [AssumeRole]), any_node("Access/AssumeRole", Uses);
     /// Creates an identity provider, or replaces its settings.
     PutIdentityProvider = 303: Administration, Iam, [Change(MayRevoke, Journal)], NoKey,
-        second_person(ADMINISTRATOR, [PutIdentityProvider], "Put identity provider",
-            PutIdentityProviderRequest),
+        second_person(ADMINISTRATOR, [PutIdentityProvider], "Put identity provider"),
         any_node("Policies/PutIdentityProvider", Changes);
     ListIdentityProviders = 304: Administration, Kms, [], NoKey,
         roles(READERS, [ListIdentityProviders]), any_node("Policies/ListIdentityProviders", Reads);
@@ -781,8 +703,7 @@ operations! {
         any_node("Access/AssumeRoleWithWebIdentity", Uses);
     /// Sets whether changes of access need a second person's approval.
     SetApprovalRule = 307: Administration, Kms, [Change(MayRevoke, Journal)], NoKey,
-        second_person(ADMINISTRATOR, [SetApprovalRule], "Require a second person for changes",
-            SetApprovalRuleRequest { required: "required", valid_hours: "valid_hours" }),
+        second_person(ADMINISTRATOR, [SetApprovalRule], "Require a second person for changes"),
         any_node("Policies/SetApprovalRule", Changes);
     /// Lists the changes that are waiting for approval.
     ListPendingChanges = 308: Administration, Kms, [], NoKey,
@@ -798,7 +719,7 @@ operations! {
         CLUSTER, NO_CALL;
     /// Replaces the caller's own token.
     RenewToken = 312: Administration, Iam, [Change(MayRevoke, RevokeToken)], NoKey,
-        second_person_resend(ANY_ROLE, [RenewToken], "Renew token"),
+        second_person(ANY_ROLE, [RenewToken], "Renew token"),
         any_node("Access/RenewToken", Changes);
     /// Begins a session of a user with an access key.
     // The access key authorises the request. As with role sessions, a session whose response was
@@ -885,20 +806,15 @@ operations! {
         roles(NO_ROLE, [SetIamPermissions]), NO_CALL;
     /// Creates a policy whose name is free.
     CreatePolicy = 353: Administration, Iam, [Change(OnlyGives, Journal)], NoKey,
-        second_person(ADMINISTRATOR, [PutPolicy], "Create the policy {policy}",
-            CreatePolicyRequest),
+        second_person(ADMINISTRATOR, [PutPolicy], "Create the policy {policy}"),
         any_node("Iam/CreatePolicy", Changes);
     /// Adds tags to a policy, and removes others.
     TagPolicy = 354: Administration, Iam, [Change(MayRevoke, Journal)], NoKey,
-        second_person(ADMINISTRATOR, [PutPolicy], "Change the tags of the policy {policy}",
-            TagPolicyRequest),
+        second_person(ADMINISTRATOR, [PutPolicy], "Change the tags of the policy {policy}"),
         any_node("Iam/TagPolicy", Changes);
     /// Adds a version to a policy, which can have up to five.
     CreatePolicyVersion = 355: Administration, Iam, [Change(MayRevoke, Journal)], NoKey,
-        second_person(ADMINISTRATOR, [PutPolicy], "Add a version to the policy {policy}",
-            CreatePolicyVersionRequest {
-                policy_name: "policy", document: "document", set_as_default: "set_as_default"
-            }),
+        second_person(ADMINISTRATOR, [PutPolicy], "Add a version to the policy {policy}"),
         any_node("Iam/CreatePolicyVersion", Changes);
     /// Returns a version of a policy.
     GetPolicyVersion = 356: Administration, Iam, [], NoKey,
@@ -906,28 +822,22 @@ operations! {
     /// Puts a version of a policy in force.
     SetDefaultPolicyVersion = 357: Administration, Iam, [Change(MayRevoke, Journal)], NoKey,
         second_person(ADMINISTRATOR, [PutPolicy],
-            "Put version {version} of the policy {policy} in force",
-            SetDefaultPolicyVersionRequest { policy_name: "policy", version: "version" }),
+            "Put version {version} of the policy {policy} in force"),
         any_node("Iam/SetDefaultPolicyVersion", Changes);
     /// Deletes a version that is not in force.
     DeletePolicyVersion = 358: Administration, Iam, [Change(MayRevoke, Journal)], NoKey,
-        second_person(ADMINISTRATOR, [PutPolicy], "Delete version {version} of the policy {policy}",
-            DeletePolicyVersionRequest { policy_name: "policy", version: "version" }),
+        second_person(ADMINISTRATOR, [PutPolicy], "Delete version {version} of the policy {policy}"),
         any_node("Iam/DeletePolicyVersion", Changes);
     /// Creates or replaces a policy that belongs to one user, role or group.
     PutInlinePolicy = 359: Administration, Iam, [Change(MayRevoke, DeleteInlinePolicy)], NoKey,
         second_person(ADMINISTRATOR, [PutPolicy, AttachPolicy],
-            "Set the inline policy {policy} of {holder}",
-            PutInlinePolicyRequest {
-                holder: "holder", policy_name: "policy", document: "document"
-            }),
+            "Set the inline policy {policy} of {holder}"),
         any_node("Iam/PutInlinePolicy", Changes);
     GetInlinePolicy = 360: Administration, Iam, [], NoKey,
         roles(READERS, [GetPolicy]), any_node("Iam/GetInlinePolicy", Reads);
     DeleteInlinePolicy = 361: Administration, Iam, [Change(Revokes, Journal)], NoKey,
         second_person(ADMINISTRATOR, [DetachPolicy],
-            "Delete the inline policy {policy} of {holder}",
-            DeleteInlinePolicyRequest { holder: "holder", policy_name: "policy" }),
+            "Delete the inline policy {policy} of {holder}"),
         any_node("Iam/DeleteInlinePolicy", Changes);
     /// Lists the users, roles and groups that have a policy.
     ListPolicyHolders = 362: Administration, Iam, [], NoKey,
@@ -948,15 +858,13 @@ operations! {
     /// Creates an identity provider whose URL is not in use yet. Nodes fetch the provider's keys
     /// from that URL.
     CreateIdentityProvider = 367: Administration, Iam, [Change(MayRevoke, Journal)], NoKey,
-        second_person(ADMINISTRATOR, [PutIdentityProvider], "Trust the identity provider {url}",
-            CreateIdentityProviderRequest),
+        second_person(ADMINISTRATOR, [PutIdentityProvider], "Trust the identity provider {url}"),
         any_node("Iam/CreateIdentityProvider", Changes);
     GetIdentityProvider = 368: Administration, Iam, [], NoKey,
         roles(READERS, [ListIdentityProviders]), any_node("Iam/GetIdentityProvider", Reads);
     /// Changes audiences, thumbprints or tags of an identity provider.
     UpdateIdentityProvider = 369: Administration, Iam, [Change(MayRevoke, Journal)], NoKey,
-        second_person(ADMINISTRATOR, [PutIdentityProvider], "Change the identity provider {url}",
-            UpdateIdentityProviderRequest),
+        second_person(ADMINISTRATOR, [PutIdentityProvider], "Change the identity provider {url}"),
         any_node("Iam/UpdateIdentityProvider", Changes);
     /// Proposes to restore one key or KMIP object from a backup, which share holders must then
     /// approve.
@@ -974,8 +882,7 @@ operations! {
         roles(ADMINISTRATOR, [LockOut]), any_node("Access/LockOut", Changes);
     /// Lets a locked-out person get credentials again.
     Unlock = 374: Administration, Iam, [Change(MayRevoke, Journal)], NoKey,
-        second_person(ADMINISTRATOR, [Unlock], "Lift the lock-out of {person}",
-            UnlockRequest { principal: "person" }),
+        second_person(ADMINISTRATOR, [Unlock], "Lift the lock-out of {person}"),
         any_node("Access/Unlock", Changes);
     /// Lists who is locked out.
     ListLockOuts = 375: Administration, Iam, [], NoKey,
@@ -984,8 +891,7 @@ operations! {
     // Like a key policy, this setting controls who can learn something.
     SetDigestRecording = 376: Administration, Kms, [Change(MayRevoke, Journal)], AnyState,
         second_person(ADMINISTRATOR, [PutKeyPolicy],
-            "Set the recording of what the key {key} signs to {enabled}",
-            SetDigestRecordingRequest { key_id: "key", enabled: "enabled" }),
+            "Set the recording of what the key {key} signs to {enabled}"),
         any_node("Keys/SetDigestRecording", Changes);
 
     /// Runs the production checklist.
@@ -994,8 +900,7 @@ operations! {
         roles(READERS, [ListEvents]), any_node("Cluster/ListRisks", Reads);
     /// Accepts a risk from the production checklist, or withdraws the acceptance.
     AcceptRisk = 378: Administration, Kms, [Change(MayRevoke, Journal)], NoKey,
-        second_person(ADMINISTRATOR, [AcceptRisk], "Accept risk",
-            AcceptRiskRequest),
+        second_person(ADMINISTRATOR, [AcceptRisk], "Accept risk"),
         any_node("Cluster/AcceptRisk", Changes);
     /// Makes every member get a new certificate from the cluster's CA.
     ReissueNodeCertificates = 379: Administration, Kms, [Upkeep], NoKey,
@@ -1007,10 +912,7 @@ operations! {
     // already stop and allow decryption.
     RetireKeyVersions = 380: Administration, Kms, [Change(Revokes, Journal)], AnyState,
         second_person(ADMINISTRATOR, [PutKeyPolicy],
-            "Let the key {key} decrypt only with version {min_decryption_version} and later ones",
-            RetireKeyVersionsRequest {
-                key_id: "key", min_decryption_version: "min_decryption_version"
-            }),
+            "Let the key {key} decrypt only with version {min_decryption_version} and later ones"),
         any_node("Keys/RetireKeyVersions", Changes);
     /// Lists who can use or change keys, and who can get that access in one step.
     ListEffectiveAccess = 381: Administration, Kms, [], NoKey,
@@ -1026,8 +928,7 @@ operations! {
     // No policy is enough: the decision also requires the fixed role.
     AcceptMigration = 384: Administration, Kms, [Change(MayRevoke, Journal)], NoKey,
         second_person(ADMINISTRATOR, [AcceptRisk],
-            "Accept the list {code} of `strongroom cluster migration`",
-            AcceptMigrationRequest { code: "code" }),
+            "Accept the list {code} of `strongroom cluster migration`"),
         any_node("Cluster/AcceptMigration", Changes);
     /// Accepts a leap of the members' clocks.
     // No policy is enough: the decision also requires the fixed role.
@@ -1037,10 +938,15 @@ operations! {
     /// A node records how many calls of one principal it refused without an event of their own.
     CountRefusals = 386: Administration, Kms, [Upkeep], NoKey,
         CLUSTER, NO_CALL;
+
+    /// Asks for one approval of several requests.
+    // Every caller may ask, because each step has its own access check.
+    RequestPlan = 387: Administration, Kms, [Change(OnlyGives, Journal)], NoKey,
+        roles(ANY_ROLE, [WhoAmI]), any_node("Policies/RequestPlan", Changes);
     /// Changes several settings of a key at once.
     // A request needs only the actions, and the key states, of the settings that it has.
     ConfigureKey = 387: Administration, Kms, [Change(MayRevoke, Journal)], AnyState,
-        second_person_resend(ADMINISTRATOR,
+        second_person(ADMINISTRATOR,
             [PutKeyPolicy, EnableKeyRotation, DisableKeyRotation, TagResource],
             "Change these settings of the key {key}"),
         any_node("Keys/ConfigureKey", Changes);
@@ -1048,6 +954,8 @@ operations! {
 
 /// The calls that are not recorded in the audit log.
 pub(crate) const UNAUDITED_CALLS: &[CallSpec] = &[
+    // The request that it sends is audited.
+    CallSpec { name: "Policies/CompleteChange", effect: Changes, routing: CallRouting::AnyNode },
     CallSpec { name: "Iam/CheckOwnRights", effect: Reads, routing: CallRouting::AnyNode },
     CallSpec { name: "Keys/PrepareKeyTransfer", effect: Reads, routing: CallRouting::OneNode },
     CallSpec { name: "Backup/ConfirmBackup", effect: Changes, routing: CallRouting::OneNode },

@@ -19,6 +19,9 @@ pub trait AnyMessage: Any + Send + Sync {
     /// Appends the message's protobuf encoding to `buffer`.
     fn encode_into(&self, buffer: &mut EncodeBuf<'_>);
 
+    /// Returns the message's protobuf encoding.
+    fn to_bytes(&self) -> Vec<u8>;
+
     /// Decodes all of `buffer`.
     fn decode_from(buffer: &mut DecodeBuf<'_>) -> Result<Box<dyn AnyMessage>, DecodeError>
     where
@@ -46,6 +49,10 @@ macro_rules! any_message {
         impl AnyMessage for $message {
             fn encode_into(&self, buffer: &mut tonic::codec::EncodeBuf<'_>) {
                 self.encode_raw(buffer);
+            }
+
+            fn to_bytes(&self) -> Vec<u8> {
+                self.encode_to_vec()
             }
 
             fn decode_from(

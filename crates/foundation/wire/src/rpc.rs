@@ -22,6 +22,12 @@ pub trait Rpc: Message + AnyMessage + Clone {
 
     /// `/strongroom.v1.Service/Method`.
     const PATH: &'static str;
+
+    /// Decodes a response that arrived inside another message, or returns `None` if it is damaged.
+    #[must_use]
+    fn decode_response(bytes: &[u8]) -> Option<Self::Response> {
+        Self::Response::decode(bytes).ok()
+    }
 }
 
 /// The response to a change that may have had nothing to do.
@@ -48,6 +54,19 @@ impl AnyCall {
     pub fn new<R: Rpc>(request: R) -> Self {
         let decode_response = <R::Response as AnyMessage>::decode_from;
         Self { path: R::PATH, request: Arc::new(request), decode_response }
+    }
+
+    /// Returns the name of the call's method, such as `CreateAlias`.
+    #[must_use]
+    pub fn method(&self) -> &'static str {
+        self.path.rsplit('/').next().unwrap_or_default()
+    }
+
+    /// Converts the call to a step of a plan.
+    #[must_use]
+    pub fn to_plan_step(&self) -> v1::PlanStep {
+        let operation = self.method().to_owned();
+        v1::PlanStep { operation, request: self.request.to_bytes(), key_from_step: 0 }
     }
 }
 

@@ -28,6 +28,7 @@ use tower::Service;
 use crate::services::{
     AccessService, AuditService, BackupService, CertificatesService, ClusterService, CryptoService,
     IamService, KeysService, KmipService, ObjectsService, PoliciesService, SealService, SshService,
+    StepChannel,
 };
 
 /// The path prefix of every key operation.
@@ -132,10 +133,15 @@ impl Service<Request<Body>> for PublicRoutes {
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         if request.uri().path().starts_with(CRYPTO_PATH_PREFIX) {
             Either::Left(self.crypto.call(request))
         } else {
+            // A service that owned the routes would keep itself and the node alive permanently.
+            if StepChannel::is_needed_by(request.uri().path()) {
+                let channel = StepChannel::new(self.clone(), request.headers());
+                request.extensions_mut().insert(channel);
+            }
             Either::Right(self.other_services.call(request))
         }
     }

@@ -33,6 +33,6 @@ pub(crate) use keys::KeysService;
 pub(crate) use kmip::KmipService;
 pub use kmip::{KmipCall, perform as perform_kmip};
 pub(crate) use objects::ObjectsService;
-pub(crate) use policies::PoliciesService;
+pub(crate) use policies::{PoliciesService, StepChannel};
 pub(crate) use seal::{SealService, seal_status};
 pub(crate) use ssh::SshService;

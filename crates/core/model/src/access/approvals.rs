@@ -3,18 +3,34 @@
 //! While the rule is on, a request for such a change is refused and stored as a pending change.
 //! Someone else approves it. The requester then sends the same request again. It is decided afresh,
 //! with the rights that the requester has by then, and consumes the approval in the same
-//! transaction.
+//! transaction. The cluster keeps the request, unless it has a secret, so that it can also send it
+//! for the requester. Several requests can be approved together, as a plan (ADR 0120).
 //!
 //! A change needs approval if it grants access, destroys something, weakens a protection or changes
 //! the cluster's members. A change that only disables, revokes or seals does not, so that one
 //! person can stop a leak immediately.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod fingerprint;
+mod overlay;
+mod plans;
+mod rehearsal;
+mod steps;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, OnceLock},
+};
 
 use sha2::{Digest as _, Sha256};
 use strongroom_audit::Operation;
 use strongroom_base::{ChangeId, PrincipalId, limits};
 
+use self::fingerprint::ObservedChange;
+pub use self::{
+    plans::{NextStep, StepClaim, decide_plan_step, next_step},
+    rehearsal::{PlanRehearsal, PlanState, RehearsedRequest, request_plan, takes_plans},
+    steps::StepRequest,
+};
 use crate::{
     Role,
     access::{
@@ -30,14 +46,33 @@ use crate::{
     errors::{FieldProblem, Refusal},
     events::{EventDraft, facts},
     rows::{
-        ApprovalRule, Approver, PendingChange, PendingChanges, Principal, PrincipalAttachments,
-        Row,
-        read::{FoundRow, ReadError, ReadSet},
+        ApprovalRule, Approver, PendingChange, PendingChanges, PendingStep, PendingStepsPiece,
+        Principal, PrincipalAttachments, Row,
+        read::{FoundRow, ReadError},
         tables::{RowId, RowTable},
     },
 };
 
 const HOUR_MS: u64 = 3_600_000;
+
+/// What the second-person rule needs to know about a request, besides its caller.
+#[derive(Clone, Default)]
+pub struct ApprovalInputs {
+    /// The request as it arrived, to store with a pending change. `None` if it has a secret.
+    pub request: Option<Arc<StepRequest>>,
+    /// The step of a plan that the request claims to be.
+    pub step: Option<Arc<StepClaim>>,
+    /// Receives the change that would need approval. Only [`PlanRehearsal`] sets this, and it lets
+    /// nobody have the decision.
+    rehearsal: Option<Arc<OnceLock<ObservedChange>>>,
+}
+
+impl ApprovalInputs {
+    /// Whether the decision is only rehearsed, and will never be committed.
+    pub(crate) fn is_rehearsal(&self) -> bool {
+        self.rehearsal.is_some()
+    }
+}
 
 /// The description of a requested change that an approver sees: the operation and a list of named
 /// values. The same request must always produce the same list, because the change's id is derived
@@ -146,25 +181,44 @@ pub(crate) fn require_approval(
     };
     let ctx = reader.ctx;
     let Some(requested_by) = requester.person() else { return Ok(Err(Refusal::OwnChange)) };
+    if let Some(observed) = &requester.approval.rehearsal {
+        // A step has only one description, so a decision that asks twice can't be a step.
+        let result = observed.set(ObservedChange::new(reader, request));
+        reader.set_approval(ApprovalStatus::NotRequired);
+        return Ok(result.map_err(|_| Refusal::NotInPlan));
+    }
+    if let Some(claim) = &requester.approval.step {
+        return plans::consume_step(reader, requester, claim, request);
+    }
     let id = request.derive_change_id(reader, requested_by);
-    let existing = reader.find::<PendingChange>(RowId::change(id))?;
-    let pending_list = reader.find::<PendingChanges>(RowId::singleton())?;
-    let mut pending_list =
-        pending_list.map(|pending_list| PendingChanges::clone(&pending_list)).unwrap_or_default();
-    if let Some(existing) = existing.filter(|existing| existing.expires > ctx.latest_time()) {
+    if let Some((existing, pending_list)) = find_pending_change(reader, id)? {
         let Some(approver) = valid_approver(reader, &existing)? else {
             reader.set_approval(ApprovalStatus::Pending(id, Vec::new()));
             return Ok(Err(Refusal::ApprovalRequired { change: id }));
         };
         reader.valid_until(existing.expires);
-        pending_list.0.remove(&id);
-        reader.set_approval(ApprovalStatus::Approved(
-            id,
-            approver,
-            vec![pending_change_deletion(id), pending_list_write(pending_list)],
-        ));
+        let writes = removal_of_change(reader, id, pending_list)?;
+        reader.set_approval(ApprovalStatus::Approved(id, approver, writes));
         return Ok(Ok(()));
     }
+    // Members of the previous release can't read a stored request.
+    let sent = requester.approval.request.as_deref().filter(|_| ctx.cluster.is_migrated());
+    let steps = Vec::from_iter(sent.map(|sent| sent.to_pending_step(ctx)));
+    store_pending_change(reader, (requester, requested_by), rule, (id, request), &steps)
+}
+
+/// Stores a new pending change with its steps, and refuses with `ApprovalRequired`. Refuses for
+/// another reason if it can't be stored.
+fn store_pending_change<R>(
+    reader: &mut DecisionReader<'_>,
+    (requester, requested_by): (&AuthenticatedCaller, PrincipalId),
+    rule: ApprovalRule,
+    (id, request): (ChangeId, ChangeRequest),
+    steps: &[PendingStep],
+) -> ReadOutcome<R> {
+    let ctx = reader.ctx;
+    let pending_list = reader.find::<PendingChanges>(RowId::singleton())?;
+    let mut pending_list = pending_list.as_deref().cloned().unwrap_or_default();
     let now = match ctx.period_start() {
         Ok(now) => now,
         Err(refusal) => return Ok(Err(refusal)),
@@ -180,6 +234,7 @@ pub(crate) fn require_approval(
     let ChangeRequest { operation, named_values, barred_approver } = request;
     let (requester, created) = (requester.arn(ctx.cluster), ctx.clocks.present);
     let approver = None;
+    let step_writes = or_return!(steps::step_writes(reader, id, steps)?);
     let change = PendingChange {
         operation,
         parts: named_values,
@@ -189,8 +244,17 @@ pub(crate) fn require_approval(
         expires,
         approver,
         barred_approver,
+        step_rows: step_writes.len().try_into().expect("PLAN_BYTES_MAX is a few rows"),
+        steps_done: 0,
+        new_keys: BTreeMap::new(),
     };
-    writes.extend([pending_list_write(pending_list), row_write(RowId::change(id), change)]);
+    // An earlier change with this id, which has expired or begun, can have more rows.
+    writes.extend(deletions_of_change(reader, id)?);
+    replace_writes(&mut writes, step_writes);
+    replace_writes(
+        &mut writes,
+        [pending_list_write(pending_list), row_write(RowId::change(id), change)],
+    );
     reader.set_approval(ApprovalStatus::Pending(id, writes));
     Ok(Err(Refusal::ApprovalRequired { change: id }))
 }
@@ -201,17 +265,13 @@ pub(crate) fn consume_approval(
     reader: &mut DecisionReader<'_>,
     id: ChangeId,
 ) -> Result<bool, ReadError> {
-    let Some((change, mut pending_list)) = find_pending_change(reader, id)? else {
+    let Some((change, pending_list)) = find_pending_change(reader, id)? else {
         return Ok(false);
     };
     let Some(approver) = valid_approver(reader, &change)? else { return Ok(false) };
     reader.valid_until(change.expires);
-    pending_list.0.remove(&id);
-    reader.set_approval(ApprovalStatus::Approved(
-        id,
-        approver,
-        vec![pending_change_deletion(id), pending_list_write(pending_list)],
-    ));
+    let writes = removal_of_change(reader, id, pending_list)?;
+    reader.set_approval(ApprovalStatus::Approved(id, approver, writes));
     Ok(true)
 }
 
@@ -222,9 +282,8 @@ pub(crate) fn discard_pending_change(
     id: ChangeId,
 ) -> Result<(), ReadError> {
     let mut writes = Vec::new();
-    if let Some((_, mut pending_list)) = find_pending_change(reader, id)? {
-        pending_list.0.remove(&id);
-        writes = vec![pending_change_deletion(id), pending_list_write(pending_list)];
+    if let Some((_, pending_list)) = find_pending_change(reader, id)? {
+        writes = removal_of_change(reader, id, pending_list)?;
     }
     reader.set_approval(ApprovalStatus::NotRequiredWithWrites(writes));
     Ok(())
@@ -262,10 +321,11 @@ fn remove_expired_changes(
     let now = reader.ctx.cluster_time;
     let expired = pending_list.0.extract_if(.., |_, expires| *expires <= now).map(|(id, _)| id);
     let expired: Vec<ChangeId> = expired.filter(|id| *id != rewritten).collect();
-    for id in &expired {
-        reader.find::<PendingChange>(RowId::change(*id))?;
+    let mut deletions = Vec::new();
+    for id in expired {
+        deletions.extend(deletions_of_change(reader, id)?);
     }
-    Ok(expired.into_iter().map(pending_change_deletion).collect())
+    Ok(deletions)
 }
 
 /// Builds the row change that stores `row` under `id`.
@@ -278,9 +338,42 @@ fn pending_list_write(pending_list: PendingChanges) -> RowChange {
     row_write(RowId::singleton(), pending_list)
 }
 
-/// Builds the row change that deletes the row of a change awaiting approval.
-fn pending_change_deletion(id: ChangeId) -> RowChange {
-    RowChange { table: RowTable::PendingChange, id: RowId::change(id), row: None }
+/// Reads all rows of a pending change, and returns their deletions.
+pub(super) fn deletions_of_change(
+    reader: &mut DecisionReader<'_>,
+    id: ChangeId,
+) -> Result<Vec<RowChange>, ReadError> {
+    let Some(change) = reader.find::<PendingChange>(RowId::change(id))? else {
+        return Ok(Vec::new());
+    };
+    let mut deletions =
+        vec![RowChange { table: RowTable::PendingChange, id: RowId::change(id), row: None }];
+    for piece_index in 0..change.step_rows {
+        let piece = RowId::steps_of_change(id, piece_index);
+        reader.find::<PendingStepsPiece>(piece)?;
+        deletions.push(RowChange { table: RowTable::PendingSteps, id: piece, row: None });
+    }
+    Ok(deletions)
+}
+
+/// Returns the row changes that delete a pending change, and take it off the list.
+fn removal_of_change(
+    reader: &mut DecisionReader<'_>,
+    id: ChangeId,
+    mut pending_list: PendingChanges,
+) -> Result<Vec<RowChange>, ReadError> {
+    pending_list.0.remove(&id);
+    let mut writes = deletions_of_change(reader, id)?;
+    writes.push(pending_list_write(pending_list));
+    Ok(writes)
+}
+
+/// Adds row changes in place of any earlier ones for the same rows.
+fn replace_writes(writes: &mut Vec<RowChange>, newer: impl IntoIterator<Item = RowChange>) {
+    for write in newer {
+        writes.retain(|earlier| (earlier.table, earlier.id) != (write.table, write.id));
+        writes.push(write);
+    }
 }
 
 /// Validates the approval rule in a request. Returns `None` if approvals are not required. A
@@ -396,9 +489,12 @@ pub fn reject_change(
         return Ok(reader.refuse(event, Refusal::ChangeNotFound));
     };
     pending_list.0.remove(&id);
+    let deletions = deletions_of_change(&mut reader, id)?;
     let mut writer = reader.finish_reading(proof);
     writer.put(RowId::singleton(), pending_list);
-    writer.delete(RowTable::PendingChange, RowId::change(id));
+    for deletion in deletions {
+        writer.delete(deletion.table, deletion.id);
+    }
     Ok(writer.allow(event, ()))
 }
 
@@ -407,7 +503,15 @@ pub struct ApprovalsView {
     /// The second-person rule, or `None` if it is off.
     pub rule: Option<ApprovalRule>,
     /// The pending changes, soonest to expire first.
-    pub changes: Vec<(ChangeId, PendingChange)>,
+    pub changes: Vec<PendingChangeView>,
+}
+
+/// A pending change with its steps. Deliberately not `Debug`.
+pub struct PendingChangeView {
+    pub id: ChangeId,
+    pub change: PendingChange,
+    /// The steps of a plan, or else the change's request if that is stored.
+    pub steps: Vec<PendingStep>,
 }
 
 /// Returns the second-person rule and the pending changes that have not expired.
@@ -416,17 +520,22 @@ pub fn pending_changes(
     caller: &AuthenticatedCaller,
 ) -> ReadOutcome<ApprovalsView> {
     read_if_permitted(ctx, caller, Operation::ListPendingChanges, || {
-        let mut reads = ReadSet::default();
-        let rule = reads.find::<ApprovalRule>(ctx.rows, RowId::singleton())?.map(|rule| *rule);
-        let pending_list = reads.find::<PendingChanges>(ctx.rows, RowId::singleton())?;
+        let mut reader = DecisionReader::for_cluster(ctx);
+        let rule = reader.find::<ApprovalRule>(RowId::singleton())?.map(|rule| *rule);
+        let pending_list = reader.find::<PendingChanges>(RowId::singleton())?;
         let mut changes = Vec::new();
-        for (id, expires) in pending_list.iter().flat_map(|pending_list| &pending_list.0) {
-            let change = reads.find::<PendingChange>(ctx.rows, RowId::change(*id))?;
+        for (&id, expires) in pending_list.iter().flat_map(|pending_list| &pending_list.0) {
+            let change = reader.find::<PendingChange>(RowId::change(id))?;
             if let Some(change) = change.filter(|_| *expires > ctx.latest_time()) {
-                changes.push((*id, PendingChange::clone(&change)));
+                let steps = steps::read_steps(&mut reader, id, &change)?;
+                changes.push(PendingChangeView {
+                    id,
+                    change: PendingChange::clone(&change),
+                    steps,
+                });
             }
         }
-        changes.sort_by_key(|(id, change): &(ChangeId, PendingChange)| (change.expires, *id));
+        changes.sort_by_key(|view| (view.change.expires, view.id));
         Ok(Ok(ApprovalsView { rule, changes }))
     })
 }

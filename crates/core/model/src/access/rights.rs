@@ -221,6 +221,12 @@ pub(crate) fn permit_console_login(_: &AuthenticatedCaller) -> AccessProof {
     AccessProof::for_operation(Operation::ConsoleLogin)
 }
 
+/// Returns the proof for requesting a plan, which every authenticated caller may do. Each step has
+/// its own access check, both in the rehearsal and when it is carried out.
+pub(crate) fn permit_plan_request(_: &AuthenticatedCaller) -> AccessProof {
+    AccessProof::for_operation(Operation::RequestPlan)
+}
+
 /// Checks that the caller may perform an operation on the account as a whole, rather than on a key
 /// or entity.
 pub(crate) fn permit_on_account(

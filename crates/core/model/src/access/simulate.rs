@@ -296,6 +296,7 @@ pub(crate) fn simulated_caller(
         via_service: None,
         iam_call: None,
         is_over_refusal_budget: false,
+        approval: <_>::default(),
         reads: ReadSet::default(),
     }
 }

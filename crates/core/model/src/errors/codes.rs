@@ -60,6 +60,7 @@ impl Refusal {
             Self::IdentityProviderNotFound => Reason::IdentityProviderNotFound,
             Self::ApprovalRequired { .. } => Reason::ApprovalRequired,
             Self::ChangeNotFound => Reason::ChangeNotFound,
+            Self::NotInPlan => Reason::NotInPlan,
             Self::FeedNotFound => Reason::FeedNotFound,
             Self::FeedExists => Reason::FeedExists,
             Self::OwnChange => Reason::OwnChange,
@@ -175,6 +176,7 @@ impl Refusal {
             | Self::PrincipalInUse
             | Self::PrincipalHasObjects
             | Self::ApprovalRequired { .. }
+            | Self::NotInPlan
             | Self::OwnChange
             | Self::SharedCredentials
             | Self::NodeIdUsed { .. }

@@ -82,6 +82,10 @@ pub enum QuotaKind {
         all = limits::PENDING_CHANGES_MAX / 2
     )]
     ShareOfPendingChanges,
+    /// The size of a plan that is approved as a whole.
+    #[error("a plan can have at most {steps} steps and {kib} KiB, with their descriptions: make \
+         the changes in several parts", steps = limits::PLAN_STEPS_MAX, kib = limits::PLAN_BYTES_MAX / 1024)]
+    Plan,
     /// The number of services that have a service-managed key.
     #[error("at most {max} services can have keys", max = limits::SERVICE_KEYS_MAX)]
     ServiceKeys,

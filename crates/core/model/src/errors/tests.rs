@@ -55,6 +55,7 @@ fn all() -> Vec<Refusal> {
         Refusal::IdentityProviderNotFound,
         Refusal::ApprovalRequired { change: ChangeId::from_bytes([1; 16]) },
         Refusal::ChangeNotFound,
+        Refusal::NotInPlan,
         Refusal::FeedNotFound,
         Refusal::FeedExists,
         Refusal::PolicyExists,

@@ -170,6 +170,7 @@ impl PropertySet {
             | TypedRow::KmipName(KmipName(_))
             | TypedRow::NameGeneration(NameGeneration { account: _, generation: _ })
             | TypedRow::PendingChanges(PendingChanges(_))
+            | TypedRow::PendingSteps(PendingStepsPiece(_))
             | TypedRow::PrincipalByName(PrincipalByName(_))
             | TypedRow::RoleTokens(RoleTokensGeneration { generation: _ })
             | TypedRow::Scheduled(ScheduledKeyTask { task: _, key: _, due: _, kmip_owner: _ })

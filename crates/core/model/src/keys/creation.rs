@@ -360,8 +360,13 @@ pub fn create_key(
     let own_policy =
         request.policy.as_ref().map(|policy| policy.to_row(&mut reader)).transpose()?.flatten();
     // The request keeps its own copy until it completes, in case the decision is superseded.
-    let material = (request.origin == KeyOrigin::AwsKms)
-        .then(|| request.generate_material(&mut entropy).duplicate());
+    let material = (request.origin == KeyOrigin::AwsKms).then(|| {
+        if caller.approval.is_rehearsal() {
+            // A rehearsal stores nothing, and must not spend seconds on each RSA key.
+            return KeyMaterial::generate(KeySpec::SymmetricDefault, &mut entropy);
+        }
+        request.generate_material(&mut entropy).duplicate()
+    });
     let key = new_key_row(ctx, caller, request, id, own_policy.is_some());
     or_refuse!(reader, event, check_policy(&mut reader, caller, request, &key)?);
     let new_key = NewKey { request, key: &key, policy: own_policy.as_ref() };

@@ -142,6 +142,7 @@ impl<'a> RowConverter<'a> {
             | TypedRow::ClientToken(_)
             | TypedRow::PendingChange(_)
             | TypedRow::PendingChanges(_)
+            | TypedRow::PendingSteps(_)
             | TypedRow::AcceptedRisks(_)
             // The schedule follows from the converted keys, and the runs describe the old location.
             | TypedRow::Scheduled(_)

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use strongroom_audit::Operation;
-use strongroom_base::{ChangeId, PrincipalId, UnixMillis, limits};
+use strongroom_base::{ChangeId, KeyId, PrincipalId, UnixMillis, limits};
 use strongroom_store_proto::{self as format, store};
 
 use super::invalid_field;
@@ -93,19 +93,25 @@ pub struct PendingChange {
     pub approver: Option<Approver>,
     /// A person who can't approve the change either, in addition to the requester.
     pub barred_approver: Option<PrincipalId>,
+    /// How many rows the change's steps take. 0 if no request is stored.
+    pub step_rows: u8,
+    /// How many steps of a plan have been carried out.
+    pub steps_done: u32,
+    /// The keys that those steps have created, by the number of the step.
+    pub new_keys: BTreeMap<u32, KeyId>,
 }
 
 impl PendingChange {
     /// Encodes the row of a change that needs a second person's approval.
     pub(super) fn encode(&self) -> Vec<u8> {
-        let part = |(name, value): &(String, String)| store::ChangePart {
-            name: name.clone(),
-            value: value.clone(),
+        let key_of_step = |(number, key): (&u32, &KeyId)| store::KeyOfStep {
+            step_number: *number,
+            key_id: key.as_bytes().to_vec(),
         };
         let approver = self.approver.as_ref();
         format::encode(&store::PendingChangeRow {
             operation: self.operation.number().into(),
-            parts: self.parts.iter().map(part).collect(),
+            parts: encode_parts(&self.parts),
             person: self.requested_by.as_bytes().to_vec(),
             caller: self.requester_arn.clone(),
             created_ms: self.created.0,
@@ -113,6 +119,9 @@ impl PendingChange {
             approver: approver.map(|it| it.person.as_bytes().to_vec()).unwrap_or_default(),
             approved_by: approver.map(|it| it.arn.clone()).unwrap_or_default(),
             barred: self.barred_approver.map(|id| id.as_bytes().to_vec()).unwrap_or_default(),
+            step_rows: self.step_rows.into(),
+            steps_done: self.steps_done,
+            new_keys: self.new_keys.iter().map(key_of_step).collect(),
         })
     }
 
@@ -120,7 +129,10 @@ impl PendingChange {
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
         const ROW: &str = "PendingChangeRow";
         let row: store::PendingChangeRow = format::decode(ROW, bytes)?;
-        let operation = u16::try_from(row.operation).ok().and_then(Operation::from_number);
+        let mut new_keys = BTreeMap::new();
+        for key in &row.new_keys {
+            new_keys.insert(key.step_number, format::key_id("key_id", &key.key_id)?);
+        }
         let approver = match row.approver.as_slice() {
             [] => None,
             person => Some(Approver {
@@ -129,8 +141,8 @@ impl PendingChange {
             }),
         };
         Ok(Self {
-            operation: operation.ok_or_else(|| invalid_field(ROW, "operation"))?,
-            parts: row.parts.into_iter().map(|part| (part.name, part.value)).collect(),
+            operation: decode_operation(ROW, row.operation)?,
+            parts: decode_parts(row.parts),
             requested_by: format::principal_id("person", &row.person)?,
             requester_arn: row.caller,
             created: UnixMillis(row.created_ms),
@@ -140,6 +152,94 @@ impl PendingChange {
                 [] => None,
                 person => Some(format::principal_id("barred", person)?),
             },
+            step_rows: row.step_rows.try_into().map_err(|_| invalid_field(ROW, "step_rows"))?,
+            steps_done: row.steps_done,
+            new_keys,
         })
     }
+}
+
+/// One request of a pending change. Has no `Debug`, so that names stay out of traces.
+#[derive(Clone, PartialEq, Eq)]
+pub struct PendingStep {
+    /// The operation whose gRPC call the request is for.
+    pub call: Operation,
+    /// The encoded request, or `None` if it has a secret.
+    pub request: Option<Vec<u8>>,
+    /// An HMAC that identifies the request, with any secret in it.
+    pub request_digest: Vec<u8>,
+    /// The number of the earlier step whose new key the request is about.
+    pub key_from_step: Option<u32>,
+    /// The operation that the approver is shown.
+    pub operation: Operation,
+    /// The description that the approver is shown, as pairs of name and value.
+    pub parts: Vec<(String, String)>,
+    /// Identifies the one change that the step may make under the approval. `None` if the step
+    /// needed no approval in the rehearsal, and so gets none.
+    pub fingerprint: Option<Vec<u8>>,
+}
+
+impl PendingStep {
+    /// Encodes all steps of a change. The result can be larger than a row.
+    pub(crate) fn encode_all(steps: &[Self]) -> Vec<u8> {
+        let encode_step = |step: &Self| store::PendingStep {
+            call: step.call.number().into(),
+            request: step.request.clone(),
+            request_digest: step.request_digest.clone(),
+            key_from_step: step.key_from_step.unwrap_or(0),
+            operation: step.operation.number().into(),
+            parts: encode_parts(&step.parts),
+            fingerprint: step.fingerprint.clone().unwrap_or_default(),
+        };
+        format::encode(&store::PendingSteps { steps: steps.iter().map(encode_step).collect() })
+    }
+
+    /// Decodes the joined pieces of a change's steps.
+    pub(crate) fn decode_all(bytes: &[u8]) -> Result<Vec<Self>, RecordError> {
+        const MESSAGE: &str = "PendingSteps";
+        let store::PendingSteps { steps } = format::decode(MESSAGE, bytes)?;
+        let decode_step = |step: store::PendingStep| -> Result<Self, RecordError> {
+            Ok(Self {
+                call: decode_operation(MESSAGE, step.call)?,
+                request: step.request,
+                request_digest: step.request_digest,
+                key_from_step: (step.key_from_step != 0).then_some(step.key_from_step),
+                operation: decode_operation(MESSAGE, step.operation)?,
+                parts: decode_parts(step.parts),
+                fingerprint: (!step.fingerprint.is_empty()).then_some(step.fingerprint),
+            })
+        };
+        steps.into_iter().map(decode_step).collect()
+    }
+}
+
+/// As much of a pending change's encoded steps as fits into one row.
+#[derive(Clone, PartialEq, Eq)]
+pub struct PendingStepsPiece(pub Vec<u8>);
+
+impl PendingStepsPiece {
+    /// The size of a full piece, which leaves room for the row's encoding and encryption.
+    pub(crate) const BYTES_MAX: usize = limits::ROW_BYTES_MAX - 1024;
+
+    pub(super) fn encode(&self) -> Vec<u8> {
+        format::encode(&store::PendingStepsRow { piece: self.0.clone() })
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
+        let store::PendingStepsRow { piece } = format::decode("PendingStepsRow", bytes)?;
+        Ok(Self(piece))
+    }
+}
+
+fn encode_parts(parts: &[(String, String)]) -> Vec<store::ChangePart> {
+    parts.iter().cloned().map(|(name, value)| store::ChangePart { name, value }).collect()
+}
+
+fn decode_parts(parts: Vec<store::ChangePart>) -> Vec<(String, String)> {
+    parts.into_iter().map(|part| (part.name, part.value)).collect()
+}
+
+fn decode_operation(message: &'static str, number: u32) -> Result<Operation, RecordError> {
+    let operation = u16::try_from(number).ok().and_then(Operation::from_number);
+    operation.ok_or_else(|| invalid_field(message, "operation"))
 }

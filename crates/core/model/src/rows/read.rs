@@ -324,6 +324,27 @@ impl ReadSet {
         }
     }
 
+    /// Returns each row that was read and could be decrypted, or was absent.
+    pub(crate) fn observed_rows(
+        &self,
+    ) -> impl Iterator<Item = (RowTable, RowId, Option<Arc<DecryptedRow>>)> {
+        self.rows.iter().filter_map(|read| match &read.observed {
+            ObservedRow::Decrypted(row) => Some((read.table, read.id, Some(Arc::clone(row)))),
+            ObservedRow::Absent => Some((read.table, read.id, None)),
+            ObservedRow::Undecryptable(_) => None,
+        })
+    }
+
+    /// Adds the rows of `other` that this set lacks. Both must have seen the same version of any
+    /// row that they share.
+    pub(crate) fn add_rows_of(&mut self, other: &Self) {
+        for read in &other.rows {
+            if !self.has_row(read.table, &read.id) {
+                self.rows.push(read.clone());
+            }
+        }
+    }
+
     /// Removes a row from the read set. Each call site must explain why a concurrent change to the
     /// row is harmless.
     pub(crate) fn dangerous_forget(&mut self, table: RowTable, id: &RowId) {

@@ -127,11 +127,13 @@ pub enum RowTable {
     /// The credentials for other systems that were exposed in a compromise; one row:
     /// [`RowId::singleton`].
     ExposedCredentials = 62,
+    /// The steps of pending changes, in pieces; row id: [`RowId::steps_of_change`].
+    PendingSteps = 63,
 }
 
 impl RowTable {
     /// Every table, by ascending number.
-    pub const ALL: [Self; 53] = [
+    pub const ALL: [Self; 54] = [
         Self::Keys,
         Self::KeyMaterials,
         Self::Principals,
@@ -185,6 +187,7 @@ impl RowTable {
         Self::EndedCredentials,
         Self::AcceptedRisks,
         Self::ExposedCredentials,
+        Self::PendingSteps,
     ];
 
     /// The tables that contain key material. Their deleted rows are also erased from the database
@@ -245,6 +248,7 @@ impl RowTable {
             Self::ApprovalRule => "the rule of approvals",
             Self::PendingChanges => "pending changes",
             Self::PendingChange => "parts of pending changes",
+            Self::PendingSteps => "steps of pending changes",
             Self::AccessKeyUses => "uses of access keys",
             Self::StrictPermissions => "strict permissions",
             Self::AuditSettings => "settings of the audit log",
@@ -348,6 +352,12 @@ impl RowId {
     #[must_use]
     pub fn change(change: ChangeId) -> Self {
         Self::padded(change.as_bytes())
+    }
+
+    /// Returns the row id of one piece of a pending change's steps.
+    #[must_use]
+    pub fn steps_of_change(change: ChangeId, piece_index: u8) -> Self {
+        Self::padded(&[change.as_bytes().as_slice(), &[piece_index]].concat())
     }
 
     /// Returns the id of the index row for a token's public id.

@@ -5,6 +5,7 @@ mod approvals;
 mod groups;
 mod managed;
 pub(super) mod messages;
+mod plans;
 mod providers;
 mod roles;
 mod simulate;
@@ -17,6 +18,7 @@ use strongroom_node::{commit::errors, core::NodeCore};
 use strongroom_wire::v1;
 use tonic::Status;
 
+pub(crate) use self::plans::StepChannel;
 use super::convert::parse_tags;
 
 /// Implements the gRPC service `strongroom.v1.Policies`, which manages policies, users, groups,

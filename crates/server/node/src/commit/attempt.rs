@@ -33,7 +33,7 @@ use strongroom_audit::Operation;
 use strongroom_base::{LogIndex, UnixMillis};
 use strongroom_model::{
     self as model, AuthenticatedCaller, Decision, DecisionContext, DecisionOutcome, KeyReference,
-    LoginMethod, ReadError, ReadOutcome, Refusal, RowSource as _, journal,
+    LoginMethod, ReadError, ReadOutcome, Refusal, RehearsedRequest, RowSource as _, journal,
 };
 use strongroom_operations::Reason;
 use strongroom_state::TransactionVerdict;
@@ -48,10 +48,10 @@ use self::{
 use crate::{
     cluster::{ClusterParts, clock, disk_space::ClusterDiskSpace, setup},
     commit::{
-        caller::UnverifiedCaller,
+        caller::{PlanRole, UnverifiedCaller},
         errors, hold,
         ledger::{CommitAttempt, CommitOutcome},
-        record, refusals,
+        record, refusals, request,
     },
     core::NodeCore,
     entropy::CallEntropy,
@@ -596,7 +596,25 @@ fn decide_once(
     count_for_principal(context.core, caller, &authenticated);
     authenticated.is_over_refusal_budget =
         !context.core.commit.refusals.has_room(authenticated.accountable_id(), Instant::now());
-    match decide(&ctx, &authenticated, &mut entropy) {
+    let decided = match &caller.plan_role {
+        // A step's handler commits such a request only to record that one of its reads was denied.
+        _ if effect == RequestEffect::Use => decide(&ctx, &authenticated, &mut entropy),
+        Some(PlanRole::Rehearsal(rehearsal, step)) => {
+            let request = RehearsedRequest {
+                request: step,
+                has_secret: caller.storable_request.is_none(),
+                fields: request::readable_fields(step.call, &caller.details.request),
+            };
+            let refusal = rehearsal
+                .lock()
+                .rehearse(&ctx, &authenticated, request, |ctx, by| decide(ctx, by, &mut entropy));
+            refusal.transpose().ok_or_else(|| Status::aborted("the step was only rehearsed"))?
+        }
+        Some(PlanRole::Step(_)) | None => model::decide_plan_step(&ctx, &authenticated, |ctx| {
+            decide(ctx, &authenticated, &mut entropy)
+        }),
+    };
+    match decided {
         Ok(decided) => Ok(AttemptOutcome::Decided { authenticated, decided }),
         Err(_) if rows.is_abandoned() => Err(context.abandonment_error()),
         Err(error) => unreadable(error),

@@ -14,9 +14,12 @@ use std::{
     time::Instant,
 };
 
+use parking_lot::Mutex;
 use strongroom_base::{CertificateId, ClusterId, RequestId};
 use strongroom_crypto::{AccessKey, TokenSecret};
-use strongroom_model::{AccessKeyProof, CallDetails, IamCall, WebIdentity};
+use strongroom_model::{
+    AccessKeyProof, CallDetails, IamCall, PlanRehearsal, StepClaim, StepRequest, WebIdentity,
+};
 use strongroom_net::{CertificateRole, ConnectInfo, PeerIdentity};
 use strongroom_server_common::metadata::{FORWARDED_FOR, FORWARDED_IDENTITY};
 use strongroom_wire::{AuditedRequest, caller_clock::CallerClock};
@@ -81,6 +84,24 @@ impl CallCertificates {
 #[derive(Clone, Copy, Debug)]
 pub struct CallProtocol(pub &'static str);
 
+/// The rehearsal of one plan, which the in-process calls of its steps share.
+pub type SharedRehearsal = Arc<Mutex<PlanRehearsal>>;
+
+/// What a request has to do with a plan.
+#[derive(Clone)]
+pub enum PlanRole {
+    /// The request is only rehearsed, as the plan's next step. Its handler gets an error from the
+    /// commit even if the step would succeed, so that it does nothing further.
+    Rehearsal(SharedRehearsal, Arc<StepRequest>),
+    /// The request is carried out as a step of an approved plan.
+    Step(Arc<StepClaim>),
+}
+
+/// The caller for whom a node sends a request to its own services. It is stored in that request's
+/// extensions, which nobody outside the process can set.
+#[derive(Clone)]
+pub struct DelegatingCaller(Arc<UnverifiedCaller>);
+
 /// The credentials that a caller presents with a request.
 pub enum RequestCredentials {
     /// A bearer token.
@@ -110,6 +131,10 @@ pub struct UnverifiedCaller {
     pub(crate) details: CallDetails,
     /// The AWS IAM request that this call was translated from.
     pub(crate) iam_call: Option<Arc<IamCall>>,
+    /// The request, if a pending change may store it.
+    pub(super) storable_request: Option<Arc<StepRequest>>,
+    /// What the request has to do with a plan.
+    pub(super) plan_role: Option<PlanRole>,
     /// The caller's own clock, if it has told it.
     pub clock: Option<CallerClock>,
     /// Whether the request's last decision found nothing to change.
@@ -127,6 +152,7 @@ impl UnverifiedCaller {
         let mut caller = Self::from_request_metadata(request)?;
         caller.details.method = T::METHOD;
         caller.details.request = request::encode(request.get_ref());
+        caller.storable_request = request::storable(request.get_ref()).map(Arc::new);
         Ok(caller)
     }
 
@@ -137,6 +163,9 @@ impl UnverifiedCaller {
     /// `UNAUTHENTICATED` for an `authorization` entry that is not a bearer token.
     /// `PERMISSION_DENIED` for forwarded entries from a peer that is not a front.
     pub fn from_request_metadata<T>(request: &Request<T>) -> Result<Self, Status> {
+        if let Some(DelegatingCaller(caller)) = request.extensions().get() {
+            return Ok(caller.with_deadline(caller.deadline().0));
+        }
         let info = *request
             .extensions()
             .get::<CallInfo>()
@@ -180,6 +209,8 @@ impl UnverifiedCaller {
             is_forwarded,
             details,
             iam_call,
+            storable_request: None,
+            plan_role: None,
             clock: CallerClock::of(request.metadata()),
             is_unchanged: AtomicBool::new(false),
         })
@@ -217,6 +248,8 @@ impl UnverifiedCaller {
             is_forwarded: self.is_forwarded,
             details: self.details.clone(),
             iam_call: self.iam_call.clone(),
+            storable_request: self.storable_request.clone(),
+            plan_role: self.plan_role.clone(),
             clock: self.clock.clone(),
             is_unchanged: AtomicBool::new(false),
         }
@@ -228,6 +261,19 @@ impl UnverifiedCaller {
         let mut caller = self.with_deadline(self.deadline().0);
         caller.details.notes.extend((!value.is_empty()).then_some((name, value)));
         caller
+    }
+
+    /// Returns this caller for a request that the node sends for it, with the same credentials,
+    /// address and deadline.
+    #[must_use]
+    pub fn delegating(&self, plan_role: Option<PlanRole>) -> DelegatingCaller {
+        DelegatingCaller(Arc::new(Self { plan_role, ..self.with_deadline(self.deadline().0) }))
+    }
+
+    /// Whether the request is only rehearsed as a step of a plan.
+    #[must_use]
+    pub fn is_rehearsal(&self) -> bool {
+        matches!(self.plan_role, Some(PlanRole::Rehearsal(..)))
     }
 
     /// Replaces the caller's credentials.

@@ -35,6 +35,20 @@ pub fn refused(refusal: &Refusal) -> Status {
     error_status(code, refusal.reason(), refusal.to_string(), refusal.metadata(), None)
 }
 
+/// Adds to the error of a rehearsed step which step of its plan that was.
+#[must_use]
+pub fn of_plan_step(status: &Status, step_number: usize, operation: &str) -> Status {
+    let mut info = statuses::error_info(status);
+    // Only tonic's own errors have no reason, and the one that a step can cause is about decoding.
+    let (code, reason) = match Reason::of(&info.reason) {
+        Reason::Unrecognised => (Code::InvalidArgument, Reason::MalformedMessage),
+        reason => (status.code(), reason),
+    };
+    info.metadata.insert("step".to_owned(), step_number.to_string());
+    let message = format!("step {step_number} of the plan, {operation}: {}", status.message());
+    error_status(code, reason, message, info.metadata, None)
+}
+
 /// Returns the gRPC code for a class of refusals.
 #[must_use]
 pub fn code_for_class(class: RefusalClass) -> Code {

@@ -1,14 +1,18 @@
 //! Encodes a request for its audit event, and converts it to JSON for readers (ADR 0071).
+//! Also handles the encoded requests of pending changes.
 
 mod removed_fields;
 
 use std::{collections::BTreeSet, sync::LazyLock};
 
 use prost::Message as _;
-use prost_reflect::{DescriptorPool, DynamicMessage, MapKey, SerializeOptions, Value};
+use prost_reflect::{
+    DescriptorPool, DynamicMessage, MapKey, MessageDescriptor, SerializeOptions, Value,
+};
 use sha2::{Digest as _, Sha256};
 use strongroom_audit::Operation;
-use strongroom_model::{CallDetails, shorten_text};
+use strongroom_base::KeyId;
+use strongroom_model::{CallDetails, StepRequest, shorten_text};
 use strongroom_wire::{AuditTextFilter, AuditedRequest};
 
 use crate::text::hex;
@@ -32,6 +36,41 @@ pub(super) fn encode(request: &impl AuditedRequest) -> Vec<u8> {
         }
     }
     encoded
+}
+
+/// Encodes a request for a pending change. Returns `None` if it may have a secret, which is assumed
+/// of every field that audit events leave out.
+pub(super) fn storable<T: AuditedRequest>(request: &T) -> Option<StepRequest> {
+    let call = Operation::from_name(T::METHOD).filter(|call| call.has_storable_request())?;
+    // Events leave out only a client token of the first, and of the second what its description
+    // shows anyway.
+    let is_public = matches!(call, Operation::CreateKey | Operation::PutIdentityProvider)
+        || request.audited(str::to_owned).encoded_len() == request.encoded_len();
+    is_public.then(|| StepRequest { call, bytes: request.encode_to_vec(), key_from_step: None })
+}
+
+/// Returns a step's encoded request with the id of a new key, or `None` if it has no field for one.
+#[must_use]
+pub fn with_new_key(request: &StepRequest, key: KeyId) -> Option<Vec<u8>> {
+    let message = request_descriptor(request.call.name())?;
+    let field =
+        ["key_id", "target_key_id"].iter().find_map(|name| message.get_field_by_name(name))?;
+    // In protobuf, the last occurrence of a field is its value.
+    let mut bytes = request.bytes.clone();
+    prost::encoding::string::encode(field.number(), &key.to_string(), &mut bytes);
+    Some(bytes)
+}
+
+/// Returns the names and values of a recorded request's fields, for a person to read.
+pub(super) fn readable_fields(operation: Operation, encoded: &[u8]) -> Vec<(String, String)> {
+    let json = to_json(operation, encoded, &[]).unwrap_or_default();
+    let fields: serde_json::Map<String, serde_json::Value> =
+        serde_json::from_str(&json).unwrap_or_default();
+    let to_text = |(name, value): (String, serde_json::Value)| match value {
+        serde_json::Value::String(text) => (name, text),
+        other => (name, other.to_string()),
+    };
+    fields.into_iter().map(to_text).collect()
 }
 
 /// Compacts a JSON document, and replaces any other long text by its digest. So padding a policy
@@ -122,9 +161,12 @@ fn shorten_value(value: &mut Value, entries_max: usize) {
 
 /// Decodes the recorded request of the gRPC method `method`.
 fn decode(method: &str, encoded: &[u8]) -> Option<DynamicMessage> {
+    DynamicMessage::decode(request_descriptor(method)?, encoded).ok()
+}
+
+fn request_descriptor(method: &str) -> Option<MessageDescriptor> {
     static MESSAGES: LazyLock<DescriptorPool> = LazyLock::new(removed_fields::all_messages);
-    let name = format!("strongroom.v1.{method}Request");
-    DynamicMessage::decode(MESSAGES.get_message_by_name(&name)?, encoded).ok()
+    MESSAGES.get_message_by_name(&format!("strongroom.v1.{method}Request"))
 }
 
 /// Converts a recorded request to JSON, or returns `None` if it has no fields. If the request was
@@ -177,6 +219,34 @@ mod tests {
         assert_eq!(json["policy"], policy);
         assert_eq!(json["tags"].as_array().unwrap().len(), 16);
         assert_eq!(json["request"], omitted_placeholder(&Sha256::digest(encode(&request))));
+    }
+
+    #[test]
+    fn a_pending_change_stores_no_request_with_a_secret() {
+        use strongroom_wire::v1::{AuditArchive, ObjectStore, SetAuditArchiveRequest};
+        let request = |secret: &str| {
+            let store = ObjectStore { secret_access_key: secret.to_owned(), ..Default::default() };
+            let archive =
+                AuditArchive { destination: "s3://a".to_owned(), object_store: Some(store) };
+            SetAuditArchiveRequest { archive: Some(archive) }
+        };
+        assert_eq!(storable(&request("")).unwrap().bytes, request("").encode_to_vec());
+        assert!(storable(&request("secret")).is_none());
+        assert!(storable(&SignRequest::default()).is_none());
+    }
+
+    #[test]
+    fn a_new_key_replaces_the_one_that_a_step_names() {
+        use strongroom_wire::v1::CreateAliasRequest;
+        let key = KeyId::from_bytes([1; 16]);
+        let request =
+            |target_key_id| CreateAliasRequest { alias_name: "a".to_owned(), target_key_id };
+        let filled = with_new_key(&storable(&request("other".to_owned())).unwrap(), key).unwrap();
+        assert_eq!(
+            CreateAliasRequest::decode(filled.as_slice()).unwrap(),
+            request(key.to_string())
+        );
+        assert!(with_new_key(&storable(&CreateKeyRequest::default()).unwrap(), key).is_none());
     }
 
     #[test]

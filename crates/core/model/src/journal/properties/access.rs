@@ -267,6 +267,9 @@ impl PropertySet {
             expires,
             approver,
             barred_approver: _,
+            step_rows: _,
+            steps_done: _,
+            new_keys: _,
         } = change;
         self.set(
             JournalProperty::Exists,

@@ -90,7 +90,7 @@ async fn commit_new_key(
     caller: UnverifiedCaller,
     validated: CreateKey,
 ) -> Result<KeyView, Status> {
-    if !validated.is_slow_to_generate() {
+    if !validated.is_slow_to_generate() || caller.is_rehearsal() {
         return commit(core, &caller, RequestEffect::Create, |ctx, by, entropy| {
             model::create_key(ctx, by, &validated, entropy)
         })

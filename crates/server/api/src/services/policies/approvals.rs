@@ -2,7 +2,7 @@
 
 use strongroom_audit::Operation;
 use strongroom_base::ChangeId;
-use strongroom_model::{self as model, ApprovalsView, PendingChange};
+use strongroom_model::{self as model, ApprovalsView, PendingChangeView, PendingStep};
 use strongroom_node::commit::{
     attempt::{RequestEffect, commit, read},
     caller::UnverifiedCaller,
@@ -44,7 +44,7 @@ impl PoliciesService {
             valid_hours: rule.map_or(0, |rule| rule.valid_hours),
             changes: changes
                 .into_iter()
-                .map(|(id, change)| pending_change_message(&self.core, id, change))
+                .map(|view| pending_change_message(&self.core, view))
                 .collect(),
         })
     }
@@ -93,11 +93,24 @@ impl PoliciesService {
 /// Converts a change that needs another administrator's approval to the gRPC message.
 fn pending_change_message(
     core: &strongroom_node::core::NodeCore,
-    id: ChangeId,
-    change: PendingChange,
+    PendingChangeView { id, change, mut steps }: PendingChangeView,
 ) -> v1::PendingChange {
     let part = |(name, value)| v1::ChangePart { name, value };
+    let mut remaining = steps.iter().skip(change.steps_done as usize);
+    let has_requests = !steps.is_empty() && remaining.all(|step| step.request.is_some());
+    if change.operation != Operation::RequestPlan {
+        // The one step of another change has only its request, which nobody is shown.
+        steps.clear();
+    }
+    let step_message = |step: PendingStep| v1::PendingStep {
+        operation: step.operation.name().to_owned(),
+        parts: step.parts.into_iter().map(part).collect(),
+        needs_approval: step.fingerprint.is_some(),
+    };
     v1::PendingChange {
+        steps: steps.into_iter().map(step_message).collect(),
+        steps_done: change.steps_done,
+        has_requests,
         change_id: id.to_string(),
         operation: change.operation.name().to_owned(),
         parts: change.parts.into_iter().map(part).collect(),
@@ -108,8 +121,8 @@ fn pending_change_message(
     }
 }
 
-/// Parses the id of a pending change that is to be approved or rejected.
-fn parse_change_id(text: &str) -> Result<ChangeId, Status> {
+/// Parses the id of a pending change.
+pub(super) fn parse_change_id(text: &str) -> Result<ChangeId, Status> {
     let problem = "must be the UUID of a change: see `strongroom approval list`";
     text.trim().parse().map_err(|_| errors::invalid_argument("change_id", problem))
 }

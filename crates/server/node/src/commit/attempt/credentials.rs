@@ -1,5 +1,7 @@
 //! Checks whether a caller's credentials are valid.
 
+use std::sync::Arc;
+
 use strongroom_base::UnixMillis;
 use strongroom_model::{
     self as model, AuthenticatedCaller, AuthenticationFailure, DecisionContext,
@@ -10,7 +12,7 @@ use tonic::Status;
 use super::{AttemptContext, read_index_time};
 use crate::{
     commit::{
-        caller::{RequestCredentials, UnverifiedCaller},
+        caller::{PlanRole, RequestCredentials, UnverifiedCaller},
         errors,
     },
     core::NodeCore,
@@ -42,6 +44,10 @@ pub(super) fn authenticate(
     let mut found = model::authenticate(ctx, presented, caller.source_address)?;
     if let Ok(by) = &mut found {
         by.iam_call.clone_from(&caller.iam_call);
+        by.approval.request.clone_from(&caller.storable_request);
+        if let Some(PlanRole::Step(claim)) = &caller.plan_role {
+            by.approval.step = Some(Arc::clone(claim));
+        }
     }
     for id in caller.info.certificates.ids() {
         let revoked = core.replica.certificates.revoked();

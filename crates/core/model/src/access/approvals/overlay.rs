@@ -1,0 +1,90 @@
+//! A view of the state in which some rows are replaced.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use strongroom_base::{AuditSequence, KeyId, LogIndex, Revision, UnixMillis};
+use strongroom_store_proto::store::PlainName;
+
+use crate::{
+    decision::Decision,
+    rows::{
+        read::{DecryptedRow, ReadError, ReadSet, RowSource},
+        tables::{RowId, RowTable},
+    },
+};
+
+/// The rows and plain records that hide those of the state.
+#[derive(Default)]
+pub(super) struct ReplacedRows {
+    /// `None` stands for a row that does not exist.
+    rows: BTreeMap<(RowTable, RowId), Option<Arc<DecryptedRow>>>,
+    plain_records: BTreeMap<PlainName, (Revision, Vec<u8>)>,
+}
+
+impl ReplacedRows {
+    /// Keeps the rows of a read set at the versions that it has seen.
+    pub(super) fn pinned(reads: &ReadSet) -> Self {
+        let rows = reads.observed_rows().map(|(table, id, row)| ((table, id), row));
+        Self { rows: rows.collect(), ..Self::default() }
+    }
+
+    /// Takes over the writes of a decision that is never committed.
+    pub(super) fn apply(&mut self, decision: Decision) {
+        let revision = decision.revision();
+        for write in decision.writes {
+            // The row was never encrypted, so it has no tag.
+            let row = write.row.map(|row| Arc::new(DecryptedRow::new(revision, [0; 16], row)));
+            self.rows.insert((write.table, write.id), row);
+        }
+        for write in decision.plain_writes {
+            self.plain_records.insert(write.name, (revision, write.value));
+        }
+    }
+
+    pub(super) fn row_ids(&self) -> impl Iterator<Item = &(RowTable, RowId)> {
+        self.rows.keys()
+    }
+
+    /// Returns the view of `state` with these rows in place of its own.
+    pub(super) fn over<'a>(&'a self, state: &'a dyn RowSource) -> RowOverlay<'a> {
+        RowOverlay { replaced: self, state }
+    }
+}
+
+/// The state, seen through [`ReplacedRows`].
+pub(super) struct RowOverlay<'a> {
+    replaced: &'a ReplacedRows,
+    state: &'a dyn RowSource,
+}
+
+impl RowSource for RowOverlay<'_> {
+    fn read(&self, table: RowTable, id: &RowId) -> Result<Option<Arc<DecryptedRow>>, ReadError> {
+        match self.replaced.rows.get(&(table, *id)) {
+            Some(row) => Ok(row.clone()),
+            None => self.state.read(table, id),
+        }
+    }
+
+    fn read_plain_record(&self, name: PlainName) -> Result<Option<(Revision, Vec<u8>)>, ReadError> {
+        match self.replaced.plain_records.get(&name) {
+            Some(record) => Ok(Some(record.clone())),
+            None => self.state.read_plain_record(name),
+        }
+    }
+
+    fn last_use(&self, key: KeyId) -> Result<Option<AuditSequence>, ReadError> {
+        self.state.last_use(key)
+    }
+
+    fn committed_at(&self, record: AuditSequence) -> Result<Option<UnixMillis>, ReadError> {
+        self.state.committed_at(record)
+    }
+
+    fn material_created_after(&self, index: LogIndex) -> Result<Vec<RowId>, ReadError> {
+        self.state.material_created_after(index)
+    }
+
+    fn is_abandoned(&self) -> bool {
+        self.state.is_abandoned()
+    }
+}
