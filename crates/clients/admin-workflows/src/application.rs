@@ -3,12 +3,13 @@
 //! The permission is a grant: it applies whatever policy the key has, is listed with the key, and
 //! is removed by one revocation.
 
-use strongroom_operations::{Operation, Reason};
+use strongroom_operations::Operation;
 use strongroom_policy::Team;
 
 use crate::{
     Calls,
     names::{find_principal, find_principal_unless_deleted},
+    plans::Plan,
     results::{GrantEffect, grant_effect},
     v1::*,
 };
@@ -80,21 +81,6 @@ pub struct ApplicationAccess {
     pub access_key: Option<CreateAccessKeyResponse>,
 }
 
-/// Why [`allow_application`] did not finish, and which of its changes are waiting for approval.
-pub struct ApplicationAccessError<E> {
-    /// The first error.
-    pub cause: E,
-    /// If the user was created: the ids of the pending changes for its grant and its access key,
-    /// which need approval.
-    pub waiting: Vec<String>,
-}
-
-impl<E> From<E> for ApplicationAccessError<E> {
-    fn from(cause: E) -> Self {
-        Self { cause, waiting: Vec::new() }
-    }
-}
-
 /// Grants a user or role these `operations` on `key`.
 ///
 /// If `name` is new, it creates a user with an access key, as a member of `team`. An existing user
@@ -108,8 +94,8 @@ pub async fn allow_application<C: Calls>(
     constraints: Option<GrantConstraints>,
     reuses_name: bool,
     team: Option<&Team>,
-) -> Result<ApplicationAccess, ApplicationAccessError<C::Error>> {
-    let refuse = |why: &str| Err(C::refusal(why.to_owned()).into());
+) -> Result<ApplicationAccess, C::Error> {
+    let refuse = |why: &str| Err(C::refusal(why.to_owned()));
     if key.key_usage() == KeyUsage::SignSshCertificates {
         return refuse(
             "only a policy can allow certificates of SSH, and says for which principals: see docs/ssh.md",
@@ -136,46 +122,68 @@ pub async fn allow_application<C: Calls>(
     if key.key_manager == "AWS" {
         return refuse("this key is managed by a service, and can't be given to others");
     }
-    let mut user = find_principal_unless_deleted(calls, name, reuses_name).await?;
-    let is_new = user.is_none() && !name.starts_with("role/");
-    if is_new {
-        refuse_unless_user_can_be_set_up(calls, key, name, &operations).await?;
-        let request = CreateUserRequest {
-            principal_name: name.to_owned(),
-            path: team.map(Team::path).unwrap_or_default(),
-            permissions_boundary: team.map(Team::policy_name).unwrap_or_default(),
-            tags: Vec::new(),
-        };
-        calls.call(request).await?;
-        user = find_principal(calls, name).await?;
+    let existing = find_principal_unless_deleted(calls, name, reuses_name).await?;
+    if existing.is_none() && name.starts_with("role/") {
+        return refuse(&format!("there is no {name}"));
     }
-    let user = user.ok_or_else(|| C::refusal(format!("there is no {name}")))?;
-    if let Some(team) = team.filter(|team| Team::from_arn(&user.arn).as_ref() != Some(team)) {
+    if let Some((team, user)) = team.zip(existing.as_ref())
+        && Team::from_arn(&user.arn).as_ref() != Some(team)
+    {
         return refuse(&format!("{name} exists outside the team {}", team.name()));
     }
+    if existing.is_none() {
+        refuse_unless_user_can_be_set_up(calls, key, name, &operations).await?;
+    }
+    let new_user = existing.is_none().then(|| CreateUserRequest {
+        principal_name: name.to_owned(),
+        path: team.map(Team::path).unwrap_or_default(),
+        permissions_boundary: team.map(Team::policy_name).unwrap_or_default(),
+        tags: Vec::new(),
+    });
     let grant = CreateGrantRequest {
         key_id: key.key_id.clone(),
-        grantee_principal: user.arn.clone(),
+        grantee_principal: existing
+            .as_ref()
+            .map_or_else(|| new_user_arn(key, name, team), |user| user.arn.clone()),
         operations,
         name: "application".to_owned(),
         constraints,
         ..<_>::default()
     };
-    let granted = calls.call(grant.clone()).await;
-    // If the grant needs approval, request the access key too, so that the approver sees both
-    // changes at once.
-    let should_continue =
-        granted.as_ref().err().is_none_or(|it| C::reason(it) == Reason::ApprovalRequired);
-    let request = CreateAccessKeyRequest { principal: user.principal_id.clone() };
-    let access_key = if is_new && should_continue { Some(calls.call(request).await) } else { None };
-    let errors = [granted.as_ref().err(), access_key.as_ref().and_then(|it| it.as_ref().err())];
-    let changes = errors.into_iter().flatten().filter_map(|it| C::metadata(it, "change_id"));
-    let pending_change_ids: Vec<_> = changes.filter(|_| is_new).map(str::to_owned).collect();
-    let to_access_error =
-        |cause| ApplicationAccessError { cause, waiting: pending_change_ids.clone() };
-    let grant_id = granted.map_err(to_access_error)?.grant_id;
-    let access_key = access_key.transpose().map_err(to_access_error)?;
-    Ok(ApplicationAccess { grant_id, access_key, effect: grant_effect(calls, &user, &grant).await })
+    let new_access_key =
+        existing.is_none().then(|| CreateAccessKeyRequest { principal: format!("user/{name}") });
+
+    let mut plan = Plan::default();
+    plan.add(&new_user);
+    plan.add([&grant]);
+    plan.add(&new_access_key);
+    let mut run = plan.start(calls).await?;
+    if let Some(request) = new_user {
+        run.send(calls, request).await?;
+    }
+    let grant_id = run.send(calls, grant.clone()).await?.grant_id;
+    let access_key = match new_access_key {
+        Some(request) => Some(run.send(calls, request).await?),
+        None => None,
+    };
+    // No failure from here on may lose the access key.
+    let user = match existing {
+        Some(user) => Some(user),
+        None => find_principal(calls, name).await.ok().flatten(),
+    };
+    let effect = match user {
+        Some(user) => grant_effect(calls, &user, &grant).await,
+        None => GrantEffect::Unknown,
+    };
+    Ok(ApplicationAccess { grant_id, access_key, effect })
+}
+
+/// Returns the ARN that a new user will have in the account of `key`. A grant needs the ARN, because
+/// a name with a dot could also be a service's.
+fn new_user_arn(key: &KeyMetadata, name: &str, team: Option<&Team>) -> String {
+    let key_arn_field = |position| key.arn.split(':').nth(position).unwrap_or_default();
+    let path = team.map_or_else(|| "/".to_owned(), Team::path);
+    format!("arn:{}:iam::{}:user{path}{name}", key_arn_field(1), key_arn_field(4))
 }
 
 /// Fails before a user is created if its grant or its access key is certain to be refused.

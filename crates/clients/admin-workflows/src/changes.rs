@@ -6,7 +6,10 @@ use serde_json::Value;
 use similar::TextDiff;
 use strongroom_operations::Operation as Op;
 
-pub use self::complete::{CompletedChange, can_be_completed, complete, sets_removed_setting};
+pub use self::complete::{
+    CompletedChange, CompletionError, can_be_completed, complete, creates_credential,
+    last_operation, sets_removed_setting,
+};
 use crate::{Calls, found, names, v1::*};
 
 /// A readable description of a pending change, for the person who approves it.
@@ -18,6 +21,8 @@ pub struct PendingChangeDescription {
     /// The whole policy document as a diff. A line begins with `+` if it is added, with `-` if it
     /// is removed, and otherwise with a space.
     pub diff: Vec<String>,
+    /// The steps, if the change is a plan.
+    pub steps: Vec<PendingChangeDescription>,
 }
 
 /// Returns the value of the change's part with this name, or an empty string if it has none.
@@ -28,6 +33,42 @@ fn part<'a>(change: &'a PendingChange, name: &str) -> &'a str {
 /// Describes a pending change. It includes aliases and the current policy document only if the
 /// caller may read them.
 pub async fn describe<C: Calls>(calls: &C, change: &PendingChange) -> PendingChangeDescription {
+    if change.steps.is_empty() {
+        return describe_one(calls, change).await;
+    }
+    let mut steps = Vec::new();
+    // The policies that earlier steps write. The cluster does not have those documents yet.
+    let mut written_policies = Vec::new();
+    for (number, step) in (1..).zip(&change.steps) {
+        let (operation, parts) = (step.operation.clone(), step.parts.clone());
+        let alone = PendingChange { operation, parts, ..<_>::default() };
+        let mut described = match step.needs_approval {
+            true => describe_one(calls, &alone).await,
+            false => describe_fields(&alone),
+        };
+        let policy = part(&alone, "policy").to_owned();
+        if !part(&alone, "document").is_empty() {
+            written_policies.push(policy);
+        } else if written_policies.contains(&policy) {
+            described.diff.clear();
+        }
+        let state = if number <= change.steps_done { " (done)" } else { "" };
+        described.title = format!("Step {number}{state}: {}", described.title);
+        steps.push(described);
+    }
+    let title = format!("Carry out a plan of {} steps", steps.len());
+    PendingChangeDescription { title, parts: Vec::new(), diff: Vec::new(), steps }
+}
+
+/// Describes a step that needs no approval itself. Its parts are the fields of its request.
+fn describe_fields(step: &PendingChange) -> PendingChangeDescription {
+    let parts = step.parts.iter().map(|part| (part.name.replace('_', " "), part.value.clone()));
+    let title = split_into_words(&step.operation);
+    PendingChangeDescription { title, parts: parts.collect(), diff: Vec::new(), steps: Vec::new() }
+}
+
+/// Describes one request that needs approval.
+async fn describe_one<C: Calls>(calls: &C, change: &PendingChange) -> PendingChangeDescription {
     let operation = Op::from_name(&change.operation);
     let document = match operation {
         Some(Op::PutPolicy | Op::CreatePolicy)
@@ -74,7 +115,16 @@ pub async fn describe<C: Calls>(calls: &C, change: &PendingChange) -> PendingCha
             diff(proposed, proposed)
         }
     };
-    PendingChangeDescription { title, parts, diff }
+    PendingChangeDescription { title, parts, diff, steps: Vec::new() }
+}
+
+/// Turns an operation's name, such as `CreateKey`, into `Create key`.
+fn split_into_words(operation: &str) -> String {
+    let word = |(at, c): (usize, char)| match at > 0 && c.is_uppercase() {
+        true => format!(" {}", c.to_ascii_lowercase()),
+        false => c.to_string(),
+    };
+    operation.char_indices().map(word).collect()
 }
 
 /// Fills in the operation's title with the values of `parts`. An operation of a later release gets
@@ -86,13 +136,7 @@ fn title(operation: &str, parts: &[(String, String)]) -> String {
         Some(Op::SetStrictPermissions) => Some("Set strict permissions to {enabled}"),
         known => known.and_then(Op::approval).map(|approval| approval.title),
     };
-    let Some(template) = template else {
-        let word = |(at, c): (usize, char)| match at > 0 && c.is_uppercase() {
-            true => format!(" {}", c.to_ascii_lowercase()),
-            false => c.to_string(),
-        };
-        return operation.char_indices().map(word).collect();
-    };
+    let Some(template) = template else { return split_into_words(operation) };
     let value = |name: &str| {
         parts.iter().find(|(part_name, _)| part_name == name).map_or("", |(_, value)| value)
     };

@@ -3,7 +3,7 @@
 
 use strongroom_operations::{Operation, Reason};
 
-use crate::{Calls, optional, v1::*};
+use crate::{Calls, optional, plans::Plan, v1::*};
 
 /// The maximum duration of a role session.
 pub(crate) const ROLE_SESSION_MS_MAX: u64 = 12 * 3_600_000;
@@ -65,9 +65,14 @@ pub async fn create_token<C: Calls>(
     if C::metadata(&refusal, "detached") != Some("false") {
         return Err(refusal);
     }
-    let principal = request.principal_name.clone();
-    calls.call(AttachRoleRequest { principal, role: request.role }).await?;
-    calls.call(request).await
+    let attachment =
+        AttachRoleRequest { principal: request.principal_name.clone(), role: request.role };
+    let mut plan = Plan::default();
+    plan.add([&attachment]);
+    plan.add([&request]);
+    let mut run = plan.start(calls).await?;
+    run.send(calls, attachment).await?;
+    run.send(calls, request).await
 }
 
 /// A session of an assumed role, as found in the audit log. Nodes don't store sessions, so the

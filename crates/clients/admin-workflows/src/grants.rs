@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::{Calls, names::find_principal, optional::Optional, v1::*};
+use crate::{Calls, names::find_principal, optional::Optional, plans::Plan, v1::*};
 
 /// Describes the grants of one grantee on one key. An empty field matches every grant.
 pub struct GrantSelection {
@@ -93,6 +93,7 @@ pub async fn revoke_selected<C: Calls>(
         )));
     };
 
+    let mut narrower_grants = Vec::new();
     for grant in &grants {
         let kept =
             Vec::from_iter(grant.operations.iter().filter(|it| !selection.takes(it)).cloned());
@@ -106,12 +107,25 @@ pub async fn revoke_selected<C: Calls>(
                 name: grant.name.clone(),
                 dry_run: false,
             };
-            calls.call(request).await?;
+            narrower_grants.push(request);
         }
     }
-    for grant in &grants {
+    let revocations = Vec::from_iter(grants.iter().map(|grant| {
         let (key_id, grant_id) = (key_id.clone(), grant.grant_id.clone());
-        calls.call(RevokeGrantRequest { key_id, grant_id, dry_run: false }).await?;
+        RevokeGrantRequest { key_id, grant_id, dry_run: false }
+    }));
+    let mut plan = Plan::default();
+    // Revocations alone never wait, and must not depend on anything else working.
+    if !narrower_grants.is_empty() {
+        plan.add(&narrower_grants);
+        plan.add(&revocations);
+    }
+    let mut run = plan.start(calls).await?;
+    for request in narrower_grants {
+        run.send(calls, request).await?;
+    }
+    for request in revocations {
+        run.send(calls, request).await?;
     }
     Ok(RevokedGrants { grantee: first.grantee_principal.clone(), operations })
 }

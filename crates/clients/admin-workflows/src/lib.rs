@@ -21,6 +21,7 @@ pub mod lock_out;
 pub mod names;
 pub mod optional;
 pub mod pages;
+pub mod plans;
 pub mod remaining_access;
 pub mod results;
 pub mod review;

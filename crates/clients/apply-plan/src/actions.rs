@@ -1,7 +1,11 @@
 //! The changes of a plan, and the requests of which they consist.
 
 use serde::Serialize;
-use strongroom_admin_workflows::{Calls, v1::*};
+use strongroom_admin_workflows::{
+    Calls,
+    plans::{self, PlanRun},
+    v1::*,
+};
 
 /// One line of a plan. Scripts read it, so fields may only be added.
 #[derive(Serialize)]
@@ -47,10 +51,21 @@ macro_rules! planned_requests {
         }
 
         impl PlannedRequest {
-            /// Sends the request, and discards the response.
-            pub async fn send<C: Calls>(self, calls: &C) -> Result<(), C::Error> {
+            /// Sends the request as the next step of `run`, and discards the response.
+            pub async fn send<C: Calls>(
+                self,
+                calls: &C,
+                run: &mut PlanRun,
+            ) -> Result<(), C::Error> {
                 match self {
-                    $(Self::$request(request) => calls.call(request).await.map(drop),)*
+                    $(Self::$request(request) => run.send(calls, request).await.map(drop),)*
+                }
+            }
+
+            /// Converts the request to a step of a plan that is approved as a whole.
+            pub fn to_step(&self) -> PlanStep {
+                match self {
+                    $(Self::$request(request) => plans::to_step(request),)*
                 }
             }
         }

@@ -45,6 +45,8 @@ pub struct Client {
     pub(crate) slow_node_timeouts: Option<crate::patience::SlowNodeTimeouts>,
     /// The request id that the caller chose for all calls. If `None`, each call gets a random one.
     request_id: Option<crate::RequestId>,
+    /// If set, changes go to this recorder instead of the cluster.
+    pub(crate) recorder: Option<crate::ChangeRecorder>,
 }
 
 impl Client {
@@ -69,6 +71,7 @@ impl Client {
             timeout: config.timeout,
             hedge_decrypt_after: config.hedge_decrypt_after,
             request_id: None,
+            recorder: None,
             fail_fast: config.fail_fast,
             slow_node_timeouts: None,
         })
@@ -125,6 +128,15 @@ impl Client {
     #[must_use]
     pub fn with_request_id(&self, request_id: crate::RequestId) -> Self {
         Self { request_id: Some(request_id), ..self.clone() }
+    }
+
+    /// Returns a clone of this client that sends only reads. Every change fails, and `recorder`
+    /// keeps the first.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn recording(&self, recorder: &crate::ChangeRecorder) -> Self {
+        let nodes = self.nodes.iter().map(|node| node.recording(recorder)).collect();
+        Self { nodes, recorder: Some(recorder.clone()), ..self.clone() }
     }
 
     /// Follows the audit log, starting at the event with sequence number `from_sequence`.

@@ -53,6 +53,7 @@ mod import;
 mod methods;
 mod node;
 mod patience;
+mod recording;
 mod repeats;
 mod retry;
 mod rpc;
@@ -70,6 +71,8 @@ pub use error::{Error, ErrorKind, FailedAddress, reason};
 pub use import::{ImportError, Material};
 pub use node::Node;
 /// Identifiers and limits that callers share with the service.
+#[doc(hidden)]
+pub use recording::ChangeRecorder;
 pub use strongroom_base::{ClusterId, NodeId, RequestId, limits};
 /// The messages and enums of `strongroom.v1`, as its `.proto` files describe them.
 pub use strongroom_wire::v1 as proto;

@@ -30,6 +30,8 @@ pub struct Node {
     credentials: BearerCredentials,
     /// The time limit of a call to this node.
     timeout: Duration,
+    /// If set, changes go to this recorder instead of the node.
+    pub(crate) recorder: Option<crate::ChangeRecorder>,
 }
 
 impl Node {
@@ -38,7 +40,12 @@ impl Node {
         credentials: BearerCredentials,
         timeout: Duration,
     ) -> Self {
-        Self { connection, credentials, timeout }
+        Self { connection, credentials, timeout, recorder: None }
+    }
+
+    /// Returns a clone whose changes go to `recorder`.
+    pub(crate) fn recording(&self, recorder: &crate::ChangeRecorder) -> Self {
+        Self { recorder: Some(recorder.clone()), ..self.clone() }
     }
 
     /// Returns the HTTP/2 connection on which the client calls this one node.

@@ -42,6 +42,9 @@ impl Client {
 
     /// Sends a type-erased call to any node that responds, with retries as `plan` allows.
     pub(crate) fn send(&self, plan: Plan, call: AnyCall) -> AnyResponseFuture<'_> {
+        if let Some(error) = self.recorder.as_ref().and_then(|recorder| recorder.intercept(&call)) {
+            return Box::pin(std::future::ready(Err(error)));
+        }
         let rpc = |connection, request| send_unary(connection, request, ANSWER_BYTES_MAX);
         Box::pin(self.call_any_node(plan, call, rpc))
     }
@@ -60,6 +63,9 @@ impl Node {
 
     /// Sends a type-erased call to this node once, without retries.
     fn send(&self, call: AnyCall) -> AnyResponseFuture<'_> {
+        if let Some(error) = self.recorder.as_ref().and_then(|recorder| recorder.intercept(&call)) {
+            return Box::pin(std::future::ready(Err(error)));
+        }
         let rpc = |connection, request| send_unary(connection, request, ANSWER_BYTES_MAX);
         Box::pin(send_once(self.connection(), self.credentials(), self.timeout(), call, rpc))
     }

@@ -23,8 +23,8 @@ pub(crate) type InProcessServices =
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout of a call that generates an RSA key.
 const RSA_TIMEOUT: Duration = Duration::from_secs(55);
-/// The maximum size of a response. Keys with long descriptions and policies make responses large.
-const RESPONSE_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// The maximum size of a response. A queue full of large plans makes the largest.
+const RESPONSE_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// A client that calls the node's services on behalf of one visitor.
 #[derive(Clone)]

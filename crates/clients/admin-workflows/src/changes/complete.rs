@@ -1,18 +1,9 @@
-//! Completes an approved change by sending its request again, rebuilt from the parts that the
-//! cluster stored.
-//!
-//! An approval applies only to a request with the same parts. So a mistake here can't do anything
-//! that nobody approved: the request would become a new pending change.
+//! Completes an approved change: has the cluster send each request that it has stored with it.
 
-mod requests;
+use strongroom_operations::Operation;
 
-use std::any::Any;
-
-use strongroom_operations::{Operation, stored_text::change_part, with_approved_requests};
-
-use self::requests::PendingChangeParts;
 use super::part;
-use crate::{Calls, names, v1::*};
+use crate::{Calls, names, plans::decode_response, v1::*};
 
 /// The result of completing an approved change, with any credential that it created.
 pub enum CompletedChange {
@@ -24,17 +15,37 @@ pub enum CompletedChange {
     AccessKey(CreateAccessKeyResponse),
 }
 
-/// Returns `true` if the change's request can be rebuilt from its stored parts. That is impossible
-/// if it contained more than the cluster stores, such as a secret or key material.
+/// Why [`complete`] has failed, and how far it got.
+pub struct CompletionError<E> {
+    pub cause: E,
+    /// How many steps of the plan are done, also by earlier attempts.
+    pub steps_done: u32,
+}
+
+/// Returns the operation of the change's last request, which is the one whose result is shown.
+#[must_use]
+pub fn last_operation(change: &PendingChange) -> &str {
+    change.steps.last().map_or(&change.operation, |step| &step.operation)
+}
+
+/// Whether an operation's response has a credential, which is lost unless it is shown.
+#[must_use]
+pub fn creates_credential(operation: &str) -> bool {
+    [Operation::CreateToken.name(), Operation::CreateAccessKey.name()].contains(&operation)
+}
+
+/// Returns `true` if [`complete`] can do all of the change. Otherwise its author must repeat it.
 #[must_use]
 pub fn can_be_completed(change: &PendingChange) -> bool {
-    let is_unclear = |it: &ChangePart| {
-        it.name.starts_with("context_") && change_part::parse_context_pair(&it.value).is_none()
-    };
-    let approval = Operation::from_name(&change.operation).and_then(Operation::approval);
-    approval.is_some_and(|approval| approval.can_be_completed)
-        && !sets_removed_setting(change)
-        && !change.parts.iter().any(|it| it.name == "secret_access_key" || is_unclear(it))
+    let mut earlier_steps = change.steps.iter().rev().skip(1);
+    let loses_credential = earlier_steps.any(|step| creates_credential(&step.operation));
+    (change.has_requests && !loses_credential) || is_of_kmip_client(change)
+}
+
+/// Whether a KMIP client has requested the change. A database does not send its request again, so
+/// an administrator completes the change by a request of its own.
+fn is_of_kmip_client(change: &PendingChange) -> bool {
+    change.operation == Operation::KmipDestroy.name()
 }
 
 /// Returns `true` if the change was stored by an earlier release, and sets something that no longer
@@ -47,91 +58,71 @@ pub fn sets_removed_setting(change: &PendingChange) -> bool {
     }
 }
 
-/// Carries out an approved change by sending its request again. `caller` is the ARN of the calling
-/// user.
+/// Returns why the user with the ARN `caller` can't complete the change.
+fn obstacle(change: &PendingChange, caller: &str) -> Option<String> {
+    if sets_removed_setting(change) {
+        Some("the setting of this change no longer exists, so you can only reject it".to_owned())
+    } else if change.requested_by != caller && !is_of_kmip_client(change) {
+        Some(format!("only {} can complete this change", names::principal(&change.requested_by)))
+    } else if change.approved_by.is_empty() {
+        Some("nobody has approved this change yet".to_owned())
+    } else if !can_be_completed(change) {
+        let advice = "send the same command or form again";
+        Some(format!("the cluster does not keep all of this change: {advice}"))
+    } else {
+        None
+    }
+}
+
+/// Carries out all that is left of an approved change. `caller` is the ARN of the calling user.
 ///
 /// # Errors
 ///
-/// Fails if the call does, or if the change is not the caller's, is not approved, or is refused by
-/// [`can_be_completed`].
+/// Fails at the first step that does, or if the change is not the caller's, is not approved, or is
+/// refused by [`can_be_completed`].
 pub async fn complete<C: Calls>(
     calls: &C,
     change: &PendingChange,
     caller: &str,
+) -> Result<CompletedChange, CompletionError<C::Error>> {
+    let mut steps_done = change.steps_done;
+    let result = match obstacle(change, caller) {
+        Some(message) => Err(C::refusal(message)),
+        None => send_requests(calls, change, &mut steps_done).await,
+    };
+    result.map_err(|cause| CompletionError { cause, steps_done })
+}
+
+async fn send_requests<C: Calls>(
+    calls: &C,
+    change: &PendingChange,
+    steps_done: &mut u32,
 ) -> Result<CompletedChange, C::Error> {
-    let refused = |message: &str| Err(C::refusal(message.to_owned()));
-    if sets_removed_setting(change) {
-        return refused("the setting of this change no longer exists, so you can only reject it");
+    if is_of_kmip_client(change) {
+        let request = UpdateKmipObjectRequest {
+            user: part(change, "user").to_owned(),
+            object_id: part(change, "object").to_owned(),
+            change: KmipChange::ScheduleDeletion.into(),
+            name: String::new(),
+        };
+        return calls.call(request).await.map(|_| CompletedChange::Done);
     }
-    // A KMIP client, such as a database, does not send its request again, so somebody else may
-    // complete it.
-    if change.requested_by != caller && change.operation != Operation::KmipDestroy.name() {
-        return refused(&format!(
-            "only {} can complete this change",
-            names::principal(&change.requested_by)
-        ));
-    } else if change.approved_by.is_empty() {
-        return refused("nobody has approved this change yet");
-    }
-    let operation = Operation::from_name(&change.operation).filter(|_| can_be_completed(change));
-    let Some(operation) = operation else {
-        return refused(
-            "the cluster does not keep all of this change: send the same command or form again",
-        );
-    };
-    // The change stores the tags that remain, but these two requests name the ones to remove.
-    let present_tags = match operation {
-        Operation::UntagResource => {
-            let key_id = part(change, "key").to_owned();
-            calls.call(ListResourceTagsRequest { key_id, ..<_>::default() }).await?.tags
+    let last = loop {
+        let (change_id, step_number) = (change.change_id.clone(), *steps_done + 1);
+        let request = CompleteChangeRequest { change_id, step_number, request: None };
+        let response = calls.call(request).await?;
+        *steps_done = step_number;
+        if step_number as usize >= change.steps.len() {
+            break response;
         }
-        Operation::UntagUser => {
-            let name = names::principal(part(change, "principal"));
-            names::find_principal(calls, &name).await?.unwrap_or_default().tags
-        }
-        _ => Vec::new(),
     };
-    let parts = PendingChangeParts { change, present_tags: &present_tags };
-    let response = send_again(calls, operation, parts).await?;
-    Ok(match response.downcast::<CreateTokenResponse>() {
-        Ok(token) => CompletedChange::Token(*token),
-        Err(response) => match response.downcast::<CreateAccessKeyResponse>() {
-            Ok(access_key) => CompletedChange::AccessKey(*access_key),
-            Err(_) => CompletedChange::Done,
-        },
+    Ok(match Operation::from_name(&last.operation) {
+        Some(Operation::CreateToken) => {
+            CompletedChange::Token(decode_response::<C, CreateTokenRequest>(&last)?)
+        }
+        Some(Operation::CreateAccessKey) => {
+            CompletedChange::AccessKey(decode_response::<C, CreateAccessKeyRequest>(&last)?)
+        }
+        _ => CompletedChange::Done,
     })
 }
-
-/// Builds a request from the parts that its row in the table of operations names. If the row names
-/// none, the module `requests` must have a conversion.
-macro_rules! request_from_parts {
-    ($parts:ident, $request:ident) => {
-        $request::from($parts)
-    };
-    ($parts:ident, $request:ident { $($field:ident: $part:literal),* }) => {
-        $request { $($field: $parts.value($part)),* }
-    };
-}
-
-macro_rules! define_send_again {
-    ($($operation:ident: $request:ident $({ $($fields:tt)* })?;)*) => {
-        /// Sends the request of an approved change, and returns the response. The scenario
-        /// `rights::extended::completion` requires a round trip of each of these operations.
-        async fn send_again<C: Calls>(
-            calls: &C,
-            operation: Operation,
-            parts: PendingChangeParts<'_>,
-        ) -> Result<Box<dyn Any + Send>, C::Error> {
-            match operation {
-                $(Operation::$operation => {
-                    let request = request_from_parts!(parts, $request $({ $($fields)* })?);
-                    Ok(Box::new(calls.call(request).await?))
-                })*
-                // The row of every other operation says that it can't be completed.
-                other => Err(C::refusal(format!("this program can't complete {other}"))),
-            }
-        }
-    };
-}
-
-with_approved_requests!(define_send_again);

@@ -121,7 +121,12 @@ pub(crate) async fn run(
         || !plan.still_referenced.is_empty()
         || install.as_ref().is_some_and(InstallComparison::differs);
     let finish = async {
-        PlanExecution::new(&host).list(&plan.changes, output, should_apply).await?;
+        let execution = PlanExecution::new(&host, &plan.changes, Some(output));
+        if should_apply {
+            execution.make_changes().await?;
+        } else {
+            execution.print(0..plan.changes.len())?;
+        }
         let access = check_access(&plan, output, args.strict).await;
         print_summary(&plan, output, should_apply, &access, install.as_ref())?;
         let fails = (args.check && has_drift) || (args.strict && !access.is_explained());
@@ -150,12 +155,7 @@ pub async fn apply_quietly(
 ) -> anyhow::Result<()> {
     let host = CommandLineHost { client, environment };
     let plan = ApplyPlan::build(file, &host, reuses_names).await?;
-    let mut execution = PlanExecution::new(&host);
-    for (position, planned) in plan.changes.iter().enumerate() {
-        let made = execution.make_change(position, planned).await;
-        made.with_context(|| format!("{}: {}", planned.subject, planned.change))?;
-    }
-    Ok(())
+    PlanExecution::new(&host, &plan.changes, None).make_changes().await
 }
 
 /// Applies a file, lists the changes, and then says how many there were.
@@ -167,6 +167,6 @@ pub(crate) async fn apply_and_list(
 ) -> anyhow::Result<()> {
     let host = CommandLineHost { client, environment };
     let plan = ApplyPlan::build(file, &host, false).await?;
-    PlanExecution::new(&host).list(&plan.changes, output, true).await?;
+    PlanExecution::new(&host, &plan.changes, Some(output)).make_changes().await?;
     print_summary(&plan, output, true, &AccessReport::default(), None)
 }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use anyhow::Context as _;
 use clap::{Subcommand, ValueEnum};
 use serde::Serialize;
-use strongroom_admin_workflows::changes::{self, CompletedChange};
+use strongroom_admin_workflows::changes::{self, CompletedChange, PendingChangeDescription};
 use strongroom_client::proto::{
     self, ApproveChangeRequest, ListPendingChangesRequest, ListPendingChangesResponse,
     RejectChangeRequest, SetApprovalRuleRequest,
@@ -19,7 +19,7 @@ use crate::{
     connect::CommandSession,
     durations,
     files::{FilePrivacy, OverwritePolicy},
-    output::printable,
+    output::{Output, printable},
     progress::{await_change, with_spinner},
     result_files::ResultFiles,
     times::time_text,
@@ -119,6 +119,21 @@ struct PendingChangeView<'a> {
     expires_ms: u64,
     /// The ARN of the second person who approved the change, or empty if nobody has.
     approved_by: &'a str,
+    /// The steps, if the change is a plan.
+    steps: Vec<PendingStepView<'a>>,
+    /// How many steps of the plan have been carried out.
+    steps_done: u32,
+}
+
+/// One step of a pending plan in the JSON output of `strongroom approval list`.
+#[derive(Serialize)]
+struct PendingStepView<'a> {
+    /// The name of the step's API operation.
+    operation: &'a str,
+    /// The named arguments of the step.
+    parts: Vec<ChangePartView<'a>>,
+    /// Whether the step would need approval on its own.
+    needs_approval: bool,
 }
 
 /// One named argument of a pending change, in the JSON output of `strongroom approval list`.
@@ -134,6 +149,11 @@ impl<'a> From<&'a proto::PendingChange> for PendingChangeView<'a> {
     fn from(change: &'a proto::PendingChange) -> Self {
         let part =
             |part: &'a proto::ChangePart| ChangePartView { name: &part.name, value: &part.value };
+        let step = |step: &'a proto::PendingStep| PendingStepView {
+            operation: &step.operation,
+            parts: step.parts.iter().map(part).collect(),
+            needs_approval: step.needs_approval,
+        };
         Self {
             change_id: &change.change_id,
             operation: &change.operation,
@@ -142,6 +162,8 @@ impl<'a> From<&'a proto::PendingChange> for PendingChangeView<'a> {
             created_ms: change.created_ms,
             expires_ms: change.expires_ms,
             approved_by: &change.approved_by,
+            steps: change.steps.iter().map(step).collect(),
+            steps_done: change.steps_done,
         }
     }
 }
@@ -216,14 +238,13 @@ async fn complete_approved_change(
     let pending = client.list_pending_changes(ListPendingChangesRequest {}).await?.changes;
     let change = pending.iter().find(|it| it.change_id.eq_ignore_ascii_case(id));
     let change = change.context("no such change waits: see `strongroom approval list`")?;
+    let operation = changes::last_operation(change);
     anyhow::ensure!(
-        token_out.is_none()
-            || [Operation::CreateToken.name(), Operation::CreateAccessKey.name()]
-                .contains(&change.operation.as_str()),
+        token_out.is_none() || changes::creates_credential(operation),
         "this change creates no credentials: leave out --token-out"
     );
     anyhow::ensure!(
-        files.env_file.is_none() || change.operation == Operation::CreateAccessKey.name(),
+        files.env_file.is_none() || operation == Operation::CreateAccessKey.name(),
         "this change creates no access key: leave out --env-out"
     );
     let delivery = files.prepare(OverwritePolicy::Refuse, session).await?;
@@ -233,7 +254,16 @@ async fn complete_approved_change(
         changes::describe(session, change).await.title,
         client.who_am_i(<_>::default()).await?.arn,
     );
-    match changes::complete(session, change, &caller).await? {
+    let completed =
+        changes::complete(session, change, &caller).await.map_err(|failed| {
+            match change.steps.len() {
+                0 => failed.cause,
+                count => {
+                    failed.cause.context(format!("{} of {count} steps are done", failed.steps_done))
+                }
+            }
+        });
+    match completed? {
         CompletedChange::Done => print_success(*output, printable(&format!("done: {title}"))),
         CompletedChange::Token(created) => {
             super::token::deliver_new_token(created, parts, token_out.as_ref(), *output).map(drop)
@@ -277,16 +307,32 @@ async fn print_pending_changes(
             ("expires at", &expires),
             ("approved by", approved),
         ];
-        let parts = described.parts.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-        for (name, value) in facts.into_iter().chain(parts) {
-            // Another user wrote this text, so escape it for the terminal.
-            let lines: Vec<_> = value.lines().map(printable).collect();
-            output.print_text(format!("  {}: {}", printable(name), lines.join("\n    ")))?;
+        for (name, value) in facts {
+            output.print_text(format!("  {name}: {}", printable(value)))?;
         }
-        described
-            .diff
-            .iter()
-            .try_for_each(|line| output.print_text(format!("    {}", printable(line))))?;
+        print_details(output, &described, "  ")?;
+        for step in &described.steps {
+            output.print_text(format!("  {}", printable(&step.title)))?;
+            print_details(output, step, "    ")?;
+        }
     }
     Ok(())
+}
+
+/// Prints the parts and the diff of a change, or of a step of a plan.
+fn print_details(
+    output: Output,
+    described: &PendingChangeDescription,
+    indent: &str,
+) -> anyhow::Result<()> {
+    for (name, value) in &described.parts {
+        // Another user wrote this text, so escape it for the terminal.
+        let lines: Vec<_> = value.lines().map(printable).collect();
+        let value = lines.join(format!("\n{indent}  ").as_str());
+        output.print_text(format!("{indent}{}: {value}", printable(name)))?;
+    }
+    described
+        .diff
+        .iter()
+        .try_for_each(|line| output.print_text(format!("{indent}  {}", printable(line))))
 }

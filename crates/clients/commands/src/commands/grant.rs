@@ -185,10 +185,11 @@ pub(super) async fn revoke_selected(
             return error;
         };
         error.context(UnfinishedCommand {
-            state: "nothing is revoked yet, because the other operations need a new grant".to_owned(),
+            state: "nothing is revoked yet, because the other operations need a new grant"
+                .to_owned(),
             next: format!(
                 "to revoke at once, leave out --operation. Or repeat this command after somebody \
-                 else has run `strongroom approval approve {id}`; `approval complete` revokes nothing"
+                 else has run `strongroom approval approve {id}`"
             ),
         })
     })?;

@@ -12,6 +12,7 @@ use serde_json::json;
 use strongroom_admin_workflows::{
     credentials,
     names::find_principal_unless_deleted,
+    plans::Plan,
     teams::{self, parse_team_name},
 };
 use strongroom_client::proto::{attach_policy_request::Holder, *};
@@ -63,8 +64,8 @@ pub(crate) enum TeamCommand {
 #[command(after_help = "\
 For example, the team shop owns the keys with the tag team=shop, the aliases shop/..., and the
 users, roles, groups and policies named shop-... on the path /teams/shop/. Its lead manages
-these, and nothing else. If a step needs a second person's approval, run the command again once
-it is approved. See docs/teams.md.")]
+these, and nothing else. If a second person must approve, run the command again
+afterwards. See docs/teams.md.")]
 pub(crate) struct CreateArgs {
     /// Name of the team
     #[arg(value_parser = parse_team_name)]
@@ -123,7 +124,7 @@ async fn warn_of_outsiders(team: &Team, session: &CommandSession) {
 /// Creates a team with its policy, its lead and the lead's token. Skips the policy and the lead if
 /// an earlier run created them.
 async fn create_team(args: CreateArgs, session: &CommandSession) -> anyhow::Result<()> {
-    let CommandSession { client, output, .. } = session;
+    let output = session.output;
     let team = &args.name;
     let prefix = team.name_prefix();
     let lead = args.lead.unwrap_or_else(|| format!("{prefix}lead"));
@@ -145,57 +146,76 @@ async fn create_team(args: CreateArgs, session: &CommandSession) -> anyhow::Resu
         "there is a user {lead} outside the team: choose another name with --lead"
     );
 
+    let mut new_policy = None;
     if !fetch_all_teams(session).await?.contains(team) {
         require_unclaimed(team, args.adopt_keys, session).await?;
-        create_team_policy(team, session).await.context("can't create the team's policy")?;
+        new_policy = Some(team_policy_request(team, session).await?);
+    }
+    let new_lead = present.is_none().then(|| CreateUserRequest {
+        principal_name: lead.clone(),
+        path: team.path(),
+        permissions_boundary: policy_name.clone(),
+        tags: Vec::new(),
+    });
+    let has_rights = present.as_ref().is_some_and(|user| user.policy_names.contains(&policy_name));
+    let holder = Some(Holder::Principal(lead.clone()));
+    let rights = (!has_rights).then_some(AttachPolicyRequest { policy_name, holder });
+    let role = Role::Policy.into();
+    let fixed_role = present.is_none().then(|| AttachRoleRequest { principal: lead.clone(), role });
+    let token =
+        CreateTokenRequest { principal_name: lead, role, ttl_seconds: args.ttl, ..<_>::default() };
+    // Somebody may have detached an existing lead's role on purpose, which `create_token` respects.
+    let is_token_planned = present.is_none_or(|user| user.roles.contains(&role));
+
+    let mut plan = Plan::default();
+    plan.add(&new_policy);
+    plan.add(&new_lead);
+    plan.add(&rights);
+    plan.add(&fixed_role);
+    plan.add(is_token_planned.then_some(&token));
+    let mut run = plan.start(session).await?;
+    if let Some(request) = new_policy {
+        run.send(session, request).await.context("can't create the team's policy")?;
         warn_of_outsiders(team, session).await;
     }
-    if present.is_none() {
-        let request = CreateUserRequest {
-            principal_name: lead.clone(),
-            path: team.path(),
-            permissions_boundary: policy_name.clone(),
-            tags: Vec::new(),
-        };
-        client.create_user(request).await.context("can't create the lead")?;
+    if let Some(request) = new_lead {
+        run.send(session, request).await.context("can't create the lead")?;
     }
-    if !present.is_some_and(|user| user.policy_names.contains(&policy_name)) {
-        let request =
-            AttachPolicyRequest { policy_name, holder: Some(Holder::Principal(lead.clone())) };
-        client.attach_policy(request).await.context("can't give the lead its rights")?;
+    if let Some(request) = rights {
+        run.send(session, request).await.context("can't give the lead its rights")?;
     }
-    let request = CreateTokenRequest {
-        principal_name: lead,
-        role: Role::Policy.into(),
-        ttl_seconds: args.ttl,
-        ..Default::default()
+    if let Some(request) = fixed_role {
+        run.send(session, request).await.context("can't create the lead's token")?;
+    }
+    let made = match is_token_planned {
+        true => run.send(session, token).await,
+        false => credentials::create_token(session, token).await,
     };
-    let made = credentials::create_token(session, request)
-        .await
-        .context("can't create the lead's token")?;
-    token::deliver_new_token(made, result_files, args.token_out.as_ref(), *output)?;
+    let made = made.context("can't create the lead's token")?;
+    token::deliver_new_token(made, result_files, args.token_out.as_ref(), output)?;
     let name = team.name();
     output.print_text(format!(
         "\nThe lead's first key: strongroom key create --alias {name}/first --tag team={name}"
     ))
 }
 
-/// Creates the policy that defines a team: its members' permissions boundary, and its leads'
-/// rights.
-async fn create_team_policy(team: &Team, session: &CommandSession) -> anyhow::Result<()> {
+/// Returns the request for the policy that defines a team: its members' permissions boundary, and
+/// its leads' rights.
+async fn team_policy_request(
+    team: &Team,
+    session: &CommandSession,
+) -> anyhow::Result<CreatePolicyRequest> {
     let arn = session.client.who_am_i(WhoAmIRequest {}).await?.arn;
     let [_, partition, _, _, account, ..] = arn.split(':').collect::<Vec<_>>()[..] else {
         bail!("the server sent no ARN");
     };
-    let request = CreatePolicyRequest {
+    Ok(CreatePolicyRequest {
         policy_name: team.policy_name(),
         document: team.initial_policy(partition, account),
         path: Team::ROOT.to_owned(),
         description: format!("Boundary of the team {}, and the rights of its leads", team.name()),
         tags: vec![Tag { tag_key: Team::RESERVED_TAG.to_owned(), tag_value: String::new() }],
-    };
-    session.client.create_policy(request).await?;
-    Ok(())
+    })
 }
 
 /// Fails if anything already exists on the team's path or, unless `adopts_keys` is set, if a key

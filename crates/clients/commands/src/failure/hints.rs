@@ -74,6 +74,7 @@ pub(super) fn hint_for_error(error: &Error, had_no_token: bool) -> Option<&'stat
         Reason::PolicyNotFound => "see `strongroom policy list`",
         Reason::GroupNotFound => "see `strongroom group list`",
         Reason::ChangeNotFound => "see `strongroom approval list`",
+        Reason::NotInPlan => "repeat the command that made the plan, which asks for a new approval",
         Reason::AliasExists => {
             "choose another name, or move the alias with `strongroom alias update`"
         }

@@ -97,8 +97,7 @@ pub(crate) async fn act(PostedForm { visitor, form }: PostedForm) -> PageResult 
                 false,
                 None,
             )
-            .await
-            .map_err(|failed| failed.cause)?,
+            .await?,
             key,
         ))
     };

@@ -9,6 +9,7 @@ use strongroom_policy::Team;
 
 use super::{
     AuthenticatedCaller,
+    approvals::deletions_of_change,
     principals::PrincipalReference,
     rights::permit_on_account,
     teams::{stored_path, team_of_path},
@@ -21,7 +22,7 @@ use crate::{
     rows::{
         PendingChange, PendingChanges, PrincipalKind,
         read::{FoundRow, ReadError},
-        tables::{RowId, RowTable},
+        tables::RowId,
     },
 };
 
@@ -194,10 +195,14 @@ pub fn reject_changes_of_author(
         return Ok(reader.allow(proof, event, rejected));
     }
 
-    let mut writer = reader.finish_reading(proof);
+    let mut deletions = Vec::new();
     for id in &rejected {
         pending_list.0.remove(id);
-        writer.delete(RowTable::PendingChange, RowId::change(*id));
+        deletions.extend(deletions_of_change(&mut reader, *id)?);
+    }
+    let mut writer = reader.finish_reading(proof);
+    for deletion in deletions {
+        writer.delete(deletion.table, deletion.id);
     }
     writer.put(RowId::singleton(), pending_list);
     let ids = Vec::from_iter(rejected.iter().map(ToString::to_string)).join(", ");

@@ -20,7 +20,7 @@ use crate::{
 #[command(after_help = "\
 You must confirm each step that gives access or destroys something, at the terminal or with
 --allow. The exit code is 3 if anything was not returned to its earlier state. If steps need a
-second person's approval, run the command again once they are approved.
+second person, they are approved as one plan. Then run the command again.
 
 Examples:
   strongroom changes undo --since 1h --by ann

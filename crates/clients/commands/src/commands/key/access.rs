@@ -6,10 +6,7 @@ use clap::Args;
 use serde_json::json;
 use strongroom_admin_workflows::teams::{parse_team_name, require_prefix};
 use strongroom_admin_workflows::{
-    application::{self, ApplicationAccessError},
-    grants::GrantSelection,
-    names::find_principal,
-    results::GrantEffect,
+    application, grants::GrantSelection, names::find_principal, results::GrantEffect,
     shell::shell_quote,
 };
 use strongroom_client::proto::GrantConstraints;
@@ -26,8 +23,7 @@ use crate::{
     },
     connect::CommandSession,
     context,
-    failure::UnfinishedCommand,
-    output::{printable, shell_word},
+    output::printable,
     progress::with_spinner,
     workflows,
 };
@@ -135,11 +131,7 @@ pub(super) async fn allow_key_access(
     );
     let constraints = (!pairs.is_empty())
         .then(|| GrantConstraints { encryption_context_subset: pairs, ..<_>::default() });
-    let file_flag = match (&args.env_out, &args.token_out) {
-        (Some(file), _) => Some(("--env-out", shell_word(file))),
-        (_, Some(file)) => Some(("--token-out", shell_word(file))),
-        _ => None,
-    };
+    let wants_file = args.env_out.is_some() || args.token_out.is_some();
     let files =
         AccessKeyFiles { token_file: args.token_out, env_file: args.env_out, xks_file: None };
     let delivery = files.prepare(args.force.into(), session).await?;
@@ -161,8 +153,7 @@ pub(super) async fn allow_key_access(
             team,
         ),
     )
-    .await
-    .map_err(|failed| with_next_steps(failed, &args.user, file_flag.as_ref()))?;
+    .await?;
     warn_of_prefix(session, &args.user).await;
     let verb = match &allowed.effect {
         GrantEffect::Allows => "can use",
@@ -177,7 +168,7 @@ pub(super) async fn allow_key_access(
     output.print_text(format!("{summary}\ngrant id:       {}", allowed.grant_id))?;
     match allowed.access_key {
         Some(access_key) => delivery.deliver(access_key, output),
-        None if file_flag.is_some() => anyhow::bail!(
+        None if wants_file => anyhow::bail!(
             "the grant is in force, but the file was not written: {0} existed before. \
              `strongroom access-key create {0}` creates further credentials",
             args.user
@@ -187,30 +178,4 @@ pub(super) async fn allow_key_access(
             output.print_text("It existed before, and keeps its credentials and its other rights.")
         }
     }
-}
-
-/// Adds the next steps to the error of a `key allow` that is waiting for approval. Running the
-/// command again finds the user and creates no access key, so the credentials need a separate
-/// command.
-fn with_next_steps(
-    failed: ApplicationAccessError<anyhow::Error>,
-    user: &str,
-    file_flag: Option<&(&str, String)>,
-) -> anyhow::Error {
-    if failed.waiting.is_empty() {
-        return failed.cause;
-    }
-    let approve = |id: &String| format!("`strongroom approval approve {}`", printable(id));
-    let approvals = Vec::from_iter(failed.waiting.iter().map(approve)).join(" and ");
-    let (without, target) = match file_flag {
-        Some((flag, file)) => (format!(" without {flag}"), format!(" {flag} {file}")),
-        None => (String::new(), String::new()),
-    };
-    failed.cause.context(UnfinishedCommand {
-        state: format!("{user} was created, but can't use the key yet"),
-        next: format!(
-            "after somebody else has run {approvals}, repeat your command{without}. \
-             Then get the credentials with `strongroom access-key create {user}{target}`"
-        ),
-    })
 }

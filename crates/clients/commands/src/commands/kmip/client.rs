@@ -8,7 +8,7 @@ use std::{fs, path::PathBuf};
 use anyhow::{Context as _, bail, ensure};
 use clap::{Args, ValueEnum};
 use serde_json::json;
-use strongroom_admin_workflows::names::find_principal_unless_deleted;
+use strongroom_admin_workflows::{names::find_principal_unless_deleted, plans::Plan};
 use strongroom_base::CertificateId;
 use strongroom_client::proto::{
     AttachPolicyRequest, CreateUserRequest, ListAccessKeysRequest, ListKmipObjectsRequest,
@@ -226,7 +226,6 @@ async fn allow_certificate_login(
     id: CertificateId,
     session: &CommandSession,
 ) -> anyhow::Result<()> {
-    let client = &session.client;
     let name = &args.name;
     let user = &found.user;
     // Somebody may have locked the user out on purpose, so a renewal does not restore its access.
@@ -242,20 +241,22 @@ async fn allow_certificate_login(
     if is_limited {
         login.certificate_id = id.to_string();
     }
-    // Send both requests even if the first needs approval, so that one round of approvals is
-    // enough.
-    let mut results = Vec::new();
-    if user.policy_names.is_empty() && !args.renew {
-        let request = AttachPolicyRequest {
-            policy_name: KMIP_CLIENT_POLICY.to_owned(),
-            holder: Some(Holder::Principal(name.clone())),
-        };
-        results.push(client.attach_policy(request).await.map(drop));
+    let rights = (user.policy_names.is_empty() && !args.renew).then(|| AttachPolicyRequest {
+        policy_name: KMIP_CLIENT_POLICY.to_owned(),
+        holder: Some(Holder::Principal(name.clone())),
+    });
+    let login = (is_limited || !user.certificate_login).then_some(login);
+    let mut plan = Plan::default();
+    plan.add(&rights);
+    plan.add(&login);
+    let mut run = plan.start(session).await?;
+    if let Some(request) = rights {
+        run.send(session, request).await?;
     }
-    if is_limited || !user.certificate_login {
-        results.push(client.set_certificate_login(login).await.map(drop));
+    if let Some(request) = login {
+        run.send(session, request).await?;
     }
-    Ok(results.into_iter().collect::<Result<(), _>>()?)
+    Ok(())
 }
 
 /// Returns whether a KMIP client's user was locked out before, so that its old certificates must
