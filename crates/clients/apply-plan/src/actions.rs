@@ -6,6 +6,10 @@ use strongroom_admin_workflows::{
     plans::{self, PlanRun},
     v1::*,
 };
+use strongroom_base::fields::{RISK_ALL_KEYS, RISK_OWN_KEYS};
+
+/// The risks whose acceptance names the users of its moment.
+pub(crate) const RISKS_OF_USERS: [&str; 2] = [RISK_ALL_KEYS, RISK_OWN_KEYS];
 
 /// One line of a plan. Scripts read it, so fields may only be added.
 #[derive(Serialize)]
@@ -93,6 +97,13 @@ planned_requests! {
 }
 
 impl PlannedRequest {
+    /// Whether the request accepts a risk for the users that have it at that moment. The cluster
+    /// finds those only in its real state, so it can't rehearse the request after other changes.
+    pub fn names_present_users(&self) -> bool {
+        matches!(self, Self::AcceptRiskRequest(request)
+            if !request.withdraw && RISKS_OF_USERS.contains(&request.risk_id.as_str()))
+    }
+
     /// Fills in the id of the key that an earlier change has created.
     pub fn set_new_key(&mut self, id: String) {
         match self {

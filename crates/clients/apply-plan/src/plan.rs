@@ -4,12 +4,11 @@ use std::collections::BTreeSet;
 
 use anyhow::Context as _;
 use strongroom_admin_workflows::{Calls, changes, unmatched, v1::*};
-use strongroom_base::fields::{RISK_ALL_KEYS, RISK_OWN_KEYS};
 use strongroom_policy::{ArnScope, PolicyDocument, Team};
 
 use crate::{
-    Action, File, PlannedChange, StoreTable, checks::check_file, differences::canonical_json,
-    team::validate_team_file,
+    Action, File, PlannedChange, StoreTable, actions::RISKS_OF_USERS, checks::check_file,
+    differences::canonical_json, team::validate_team_file,
 };
 
 /// What the planner needs from its program, besides reading the cluster.
@@ -97,9 +96,8 @@ impl<'a, H: ApplyHost> ApplyPlan<'a, H> {
         let sets_schedule = self.plan_backup_schedule(cluster).await?;
         let risks = self.compare_risks(cluster, sets_schedule).await?;
         // These acceptances name the users of their moment, so they must follow those of the file.
-        let (late_risks, risks) = risks
-            .into_iter()
-            .partition(|risk| [RISK_ALL_KEYS, RISK_OWN_KEYS].contains(&risk.risk_id.as_str()));
+        let (late_risks, risks) =
+            risks.into_iter().partition(|risk| RISKS_OF_USERS.contains(&risk.risk_id.as_str()));
         self.plan_risks(risks);
         self.plan_access().await?;
         self.plan_keys().await?;

@@ -21,7 +21,7 @@ impl Operation {
             | CancelKeyDeletion | EnableKeyRotation | DisableKeyRotation | RetireKeyVersions
             | SetDigestRecording | DeleteImportedKeyMaterial | CreateAlias | UpdateAlias
             | DeleteAlias | TagResource | UntagResource | PutKeyPolicy | CreateGrant | RevokeGrant
-            | UpdateKmipObject
+            | ConfigureKey | UpdateKmipObject
             // Users, roles and groups.
             | CreateUser | DeleteUser | TagUser | UntagUser | CreateRole | UpdateRole | DeleteRole
             | CreateGroup | DeleteGroup | AddUserToGroup | RemoveUserFromGroup | AttachRole

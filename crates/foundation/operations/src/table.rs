@@ -941,7 +941,7 @@ operations! {
 
     /// Asks for one approval of several requests.
     // Every caller may ask, because each step has its own access check.
-    RequestPlan = 387: Administration, Kms, [Change(OnlyGives, Journal)], NoKey,
+    RequestPlan = 388: Administration, Kms, [Change(OnlyGives, Journal)], NoKey,
         roles(ANY_ROLE, [WhoAmI]), any_node("Policies/RequestPlan", Changes);
     /// Changes several settings of a key at once.
     // A request needs only the actions, and the key states, of the settings that it has.

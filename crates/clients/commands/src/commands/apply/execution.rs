@@ -270,12 +270,14 @@ async fn run_task(host: &CommandLineHost<'_>, task: &Action) -> anyhow::Result<(
 fn end_of_portion(changes: &[PlannedChange], start: usize) -> usize {
     let (mut end, mut steps) = (start, Vec::new());
     for of_subject in changes[start..].chunk_by(|one, next| one.subject == next.subject) {
+        let mut needs_real_state = false;
         for action in of_subject.iter().flat_map(|planned| &planned.actions) {
             if let Action::Send(request) = action {
                 steps.push(request.to_step());
+                needs_real_state |= request.names_present_users();
             }
         }
-        if end > start && plans::count_that_fits(&steps) < steps.len() {
+        if end > start && (needs_real_state || plans::count_that_fits(&steps) < steps.len()) {
             break;
         }
         end += of_subject.len();
