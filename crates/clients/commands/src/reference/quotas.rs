@@ -63,6 +63,7 @@ pub(super) fn page() -> Vec<String> {
         row("such changes of one user", PENDING_CHANGES_OF_PERSON_MAX),
         row("such changes of all sessions of one role", PENDING_CHANGES_OF_ROLE_MAX),
         row("such changes of one team", PENDING_CHANGES_OF_TEAM_MAX),
+        row("steps of a plan that is approved as a whole", PLAN_STEPS_MAX),
         section("Users and sessions", &COLUMNS),
         row("bytes of the name of a user or role", PRINCIPAL_NAME_BYTES_MAX),
         row("groups of a user", GROUPS_OF_PRINCIPAL_MAX),

@@ -19,26 +19,27 @@ use strongroom_policy::PolicyKind;
 
 use crate::world::{Counter, World, key_ref, tags};
 
-const OPEN: &str = r#"{"Statement": {"Effect": "Allow", "Action": "*", "Resource": "*"}}"#;
+pub(crate) const OPEN: &str =
+    r#"{"Statement": {"Effect": "Allow", "Action": "*", "Resource": "*"}}"#;
 
 pub(crate) fn rule() -> Option<ApprovalRule> {
     parse_approval_rule(true, 2).unwrap()
 }
 
-fn principal(name: &str) -> PrincipalReference {
+pub(crate) fn principal(name: &str) -> PrincipalReference {
     PrincipalReference::parse("principal", name).unwrap_or_else(|refusal| panic!("{refusal}"))
 }
 
-fn policy(name: &str) -> PolicyName {
+pub(crate) fn policy(name: &str) -> PolicyName {
     PolicyName::new("policy_name", name).unwrap_or_else(|refusal| panic!("{refusal}"))
 }
 
-fn document(text: &str) -> ParsedPolicy {
+pub(crate) fn document(text: &str) -> ParsedPolicy {
     ParsedPolicy::new(PolicyKind::Managed, text.to_owned()).unwrap_or_else(|it| panic!("{it}"))
 }
 
 /// A cluster with the rule, and two administrators.
-fn two_persons() -> (World, TokenSecret, TokenSecret) {
+pub(crate) fn two_persons() -> (World, TokenSecret, TokenSecret) {
     let (mut world, root) = World::new();
     let ann = world.require_second_person(&root);
     (world, root, ann)

@@ -23,6 +23,7 @@ mod migration;
 mod multi_region;
 mod names;
 mod objects;
+mod plans;
 mod policies;
 mod refusals;
 mod retirement;

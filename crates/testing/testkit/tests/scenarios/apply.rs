@@ -188,7 +188,7 @@ mod extended {
         shell.expect_output("--token-file second.token token renew --token-out own.token", 0, "");
         for (text, said) in [
             ("cluster.second_person = true", "1 of 1"),
-            ("[keys.orders]\nenabled = true\n[keys.new]", "2 of 3"),
+            ("[keys.orders]\nenabled = true\n[keys.new]", "3 of 3"),
         ] {
             applies(text, "", 1, &format!("{said} changes wait for a second person"));
             let waiting = shell.run_json(&["approval", "list"]).unwrap().output;

@@ -11,6 +11,7 @@ mod keys;
 mod long_upgrade;
 mod opposites;
 mod optional_look_ups;
+mod plans;
 mod policy_versions;
 mod pruning;
 mod refused_changes;

@@ -160,13 +160,14 @@ mod extended {
         // The first is recorded as `CreateServiceKey`. Only a node of another region can send the second.
         // The third always waits for a second person, so the intruder can only ask for it. The
         // fourth changes only a cluster that was migrated. No command sends the fifth, which the
-        // scenarios of `transit` undo.
+        // scenarios of `transit` undo. The sixth only asks for an approval.
         let expected = [
             Operation::GetServiceKey,
             Operation::SynchronizeMultiRegionKey,
             Operation::SetApprovalRule,
             Operation::AcceptMigration,
             Operation::ConfigureKey,
+            Operation::RequestPlan,
         ];
         assert_eq!(Vec::from_iter(missing.copied()), expected);
         stage.finish().await;

@@ -53,11 +53,14 @@ async fn a_new_application_gets_its_key_under_the_second_person_rule() {
     run(&format!(
         r#"{SECOND_PERSON}
         $ strongroom key allow orders --user app --env-out app.env 2> error # fails
+        $ strongroom user show app # fails
         $ approve < error
-        $ grep -o 'without --env-out' error
-        $ strongroom key allow orders --user app
-        $ $(sed -n 's/^next.*`\(strongroom access-key .*\)`.*/\1/p' error)
+        $ strongroom key allow orders --user app --env-out app.env
         $ test -s app.env
+        $ strongroom key allow orders --user other 2> error # fails
+        $ approve < error
+        $ $(sed -n 's/.*`\(strongroom approval complete [^`]*\)`.*/\1/p' error) --token-out other
+        $ echo a | strongroom --token-file other encrypt --key-id orders > blob
         $ strongroom key list --output json | grep -c '"key_id"' > keys
         $ strongroom key create --alias second 2> error # fails
         $ test $(strongroom key list --output json | grep -c '"key_id"') = $(cat keys)

@@ -80,8 +80,8 @@ async fn under_the_second_person_rule_a_narrower_grant_waits_and_a_whole_revocat
 
     let narrow = "key disallow orders --user shop --operation Decrypt";
     site.shell().expect_output(narrow, 1, "nothing is revoked yet");
-    site.approve_all().await;
-    site.run_all(&[narrow]);
+    let [change] = site.approve_all().await.try_into().unwrap();
+    site.run_all(&[&format!("approval complete {change}")]);
     let grants = site.json("grant list orders").to_string();
     assert!(!grants.contains("\"Decrypt\"") && shop.can_encrypt(&key).await, "{grants}");
 

@@ -76,13 +76,19 @@ async fn an_undo_waits_for_the_second_person_and_can_be_repeated() {
     tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     site.run_all(&[&format!("grant revoke orders {grant}"), "key disable orders"]);
 
-    // The grant can be asked for only once the key is enabled.
-    for _ in 0..2 {
-        let (code, result) = site.undo_all(&filter);
-        assert!(code == 3 && result.to_string().contains(r#""state":"waiting""#), "{result:#}");
-        assert!(!shop.can_encrypt(&key).await);
-        assert_eq!(site.approve_all().await.len(), 1);
-    }
+    site.run_all(&["group create unwanted"]);
+
+    // The grant needs the enabled key, and both are in one plan. Deleting the group waits for nobody.
+    let (code, result) = site.undo_all(&filter);
+    let states = result["steps"].to_string();
+    assert!(
+        code == 3
+            && states.matches(r#""state":"waiting""#).count() == 2
+            && states.contains(r#""state":"done""#),
+        "{result:#}"
+    );
+    assert!(!shop.can_encrypt(&key).await);
+    assert_eq!(site.approve_all().await.len(), 1);
     assert_eq!(site.undo_all(&filter).0, 0);
     assert!(shop.can_encrypt(&key).await);
     assert_eq!(site.undo_all(&filter).1["steps"], json!([]));

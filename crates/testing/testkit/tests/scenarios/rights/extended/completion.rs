@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use strongroom_admin_workflows::{Calls, changes};
 use strongroom_testkit::kmip;
-use strongroom_wire::v1::{ListPendingChangesRequest, PendingChange};
+use strongroom_wire::v1::ListPendingChangesRequest;
 
 use super::*;
 use crate::long_membership::multi_region::two_regions_with;
@@ -15,7 +15,11 @@ async fn every_change_that_can_be_completed_makes_the_round_trip() {
     let folder = tempfile::tempdir().unwrap();
     let place = folder.path().to_str().unwrap();
     let ([east, west], _roads) = two_regions_with(&folder, ["east", "west"], |builder| {
-        builder.kmip().set("backup", "directory", place).set("feeds", "directory", place)
+        builder.kmip().set("backup", "directory", place).set("audit", "directory", place).set(
+            "feeds",
+            "directory",
+            place,
+        )
     })
     .await;
     let site = Site::on(east);
@@ -26,9 +30,10 @@ async fn every_change_that_can_be_completed_makes_the_round_trip() {
     let eve = eve.with_token(&new_token);
 
     let pending = async || site.call(ListPendingChangesRequest::default()).await.unwrap().changes;
-    // The first has no call of gRPC, and the second needs an upgraded cluster. The scenarios
-    // `second_person` and `event_names` complete them.
-    let mut completed = BTreeSet::from(["KmipDestroy", "AcceptMigration"].map(str::to_owned));
+    // The first needs an upgraded cluster, and the scenario `event_names` completes it. The second
+    // needs imported material.
+    let mut completed =
+        BTreeSet::from(["AcceptMigration", "DeleteImportedKeyMaterial"].map(str::to_owned));
     for line in requests.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let (method, request) = line.split_once(' ').unwrap();
         let Err(status) = site.root.call(method, request.parse().unwrap()).await else {
@@ -40,15 +45,17 @@ async fn every_change_that_can_be_completed_makes_the_round_trip() {
 
         // Only a request with the same parts uses the approval up.
         let change = pending().await.remove(0);
-        let refusal = changes::complete(&site, &change, &change.requested_by).await.err();
+        let refusal = changes::complete(&site, &change, &change.requested_by)
+            .await
+            .err()
+            .map(|failed| failed.cause);
         assert!(refusal.is_none() && pending().await.is_empty(), "{line}: {refusal:?}");
         completed.insert(change.operation);
     }
 
     for operation in strongroom_operations::Operation::ALL {
-        let change = PendingChange { operation: operation.name().to_owned(), ..<_>::default() };
-        let was_completed = completed.contains(operation.name());
-        assert_eq!(changes::can_be_completed(&change), was_completed, "{operation}");
+        let is_expected = operation.can_need_approval() && operation.has_storable_request();
+        assert_eq!(completed.contains(operation.name()), is_expected, "{operation}");
     }
     west.finish().await.unwrap();
     site.finish().await;

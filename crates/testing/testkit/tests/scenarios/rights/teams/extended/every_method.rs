@@ -19,6 +19,8 @@ const OPEN: &[&str] = &[
     "Iam/CheckOwnRights",
     "Iam/ListAssumableRoles",
     "Iam/ListEffectiveAccess",
+    "Policies/CompleteChange",
+    "Policies/RequestPlan",
     "Seal/SealStatus",
 ];
 
