@@ -131,9 +131,6 @@ pub async fn allow_application<C: Calls>(
     {
         return refuse(&format!("{name} exists outside the team {}", team.name()));
     }
-    if existing.is_none() {
-        refuse_unless_user_can_be_set_up(calls, key, name, &operations).await?;
-    }
     let new_user = existing.is_none().then(|| CreateUserRequest {
         principal_name: name.to_owned(),
         path: team.map(Team::path).unwrap_or_default(),
@@ -157,7 +154,8 @@ pub async fn allow_application<C: Calls>(
     plan.add(&new_user);
     plan.add([&grant]);
     plan.add(&new_access_key);
-    let mut run = plan.start(calls).await?;
+    // A refused grant or access key must not leave a user behind.
+    let mut run = plan.start_after_rehearsal(calls).await?;
     if let Some(request) = new_user {
         run.send(calls, request).await?;
     }
@@ -184,39 +182,4 @@ fn new_user_arn(key: &KeyMetadata, name: &str, team: Option<&Team>) -> String {
     let key_arn_field = |position| key.arn.split(':').nth(position).unwrap_or_default();
     let path = team.map_or_else(|| "/".to_owned(), Team::path);
     format!("arn:{}:iam::{}:user{path}{name}", key_arn_field(1), key_arn_field(4))
-}
-
-/// Fails before a user is created if its grant or its access key is certain to be refused.
-async fn refuse_unless_user_can_be_set_up<C: Calls>(
-    calls: &C,
-    key: &KeyMetadata,
-    name: &str,
-    operations: &[String],
-) -> Result<(), C::Error> {
-    let question = |operation: Operation, key_id: &str| LookUp {
-        operation: operation.to_string(),
-        key_id: key_id.to_owned(),
-        ..<_>::default()
-    };
-    let look_ups = vec![
-        question(Operation::CreateGrant, &key.key_id),
-        question(Operation::CreateAccessKey, ""),
-    ];
-    // A node of the previous release can't tell.
-    let denied = calls.call(CheckOwnRightsRequest { look_ups }).await.unwrap_or_default().denied;
-    // The calls below can only fail. They give the caller, and the audit log, the real refusal.
-    if !key.enabled || denied.first() == Some(&true) {
-        let grant = CreateGrantRequest {
-            key_id: key.key_id.clone(),
-            grantee_principal: name.to_owned(),
-            operations: operations.to_vec(),
-            dry_run: true,
-            ..<_>::default()
-        };
-        calls.call(grant).await?;
-    }
-    if denied.get(1) == Some(&true) {
-        calls.call(CreateAccessKeyRequest { principal: name.to_owned() }).await?;
-    }
-    Ok(())
 }

@@ -73,6 +73,18 @@ impl Plan {
         let RequestPlanResponse { needs_approval, change_id, .. } = calls.call(request).await?;
         Ok(PlanRun { change_id: needs_approval.then_some(change_id), steps: self.steps, sent: 0 })
     }
+
+    /// Like [`Plan::start`], but also fails without the second-person rule if a step would be refused.
+    pub async fn start_after_rehearsal<C: Calls>(self, calls: &C) -> Result<PlanRun, C::Error> {
+        if self.steps.len() < 2 || are_required(calls).await? {
+            return self.start(calls).await;
+        }
+        match calls.call(RequestPlanRequest { steps: self.steps, dry_run: true }).await {
+            // A node of the previous release can't rehearse.
+            Err(error) if C::reason(&error) != Reason::Unimplemented => Err(error),
+            _ => Ok(PlanRun::default()),
+        }
+    }
 }
 
 /// A plan that may be carried out. The default sends ordinary calls.

@@ -288,7 +288,6 @@ impl KeyDraft {
             tags: self.tags.iter().map(tag).collect(),
             origin: self.origin.clone(),
             policy: self.policy.trim().to_owned(),
-
             alias_name: strongroom_admin_workflows::names::alias(&self.alias),
             multi_region: self.multi_region,
             ..<_>::default()

@@ -4,7 +4,6 @@
 
 use http::Response;
 use serde_json::{Map, Value, json};
-
 use strongroom_node::commit::errors;
 use strongroom_operations::{Operation, Reason};
 use strongroom_server_common::transit::completed_response;

@@ -13,7 +13,6 @@ use strongroom_node::commit::{
     caller::UnverifiedCaller,
     errors,
 };
-use strongroom_operations::CallEffect;
 use strongroom_wire::v1;
 
 use super::IamService;
@@ -222,27 +221,19 @@ impl IamService {
         }
         let mut look_ups = Vec::new();
         for v1::LookUp { operation, key_id, name } in request.look_ups {
-            let operation = Operation::from_name(&operation)
-                .filter(|operation| operation.call().is_some())
-                .ok_or_else(|| {
-                    errors::invalid_argument("operation", "must be a call of the API")
+            let only_reads = |it: &Operation| {
+                it.call()
+                    .is_some_and(|call| call.effect == strongroom_operations::CallEffect::Reads)
+            };
+            let operation =
+                Operation::from_name(&operation).filter(only_reads).ok_or_else(|| {
+                    errors::invalid_argument("operation", "must be an operation that only reads")
                 })?;
             look_ups.push((operation, parse_optional_key("key_id", &key_id)?, name));
         }
         let denied = read(&self.core, &caller, Operation::WhoAmI, None, |ctx, by| {
             let each = look_ups.iter().map(|(operation, key, name)| {
-                if operation.call().is_some_and(|call| call.effect == CallEffect::Reads) {
-                    return strongroom_model::would_deny_read(
-                        ctx,
-                        by,
-                        *operation,
-                        key.as_ref(),
-                        name,
-                    );
-                }
-                // Whether a change is allowed can depend on all of its request.
-                strongroom_model::always_denied_operations(ctx, by, &[*operation], key.as_ref())
-                    .map(|denied| !denied.is_empty())
+                strongroom_model::would_deny_read(ctx, by, *operation, key.as_ref(), name)
             });
             each.collect::<Result<_, _>>().map(Ok)
         });

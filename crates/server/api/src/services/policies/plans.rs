@@ -120,7 +120,7 @@ impl PoliciesService {
         let required =
             read(&self.core, &caller, Operation::RequestPlan, None, model::takes_plans).await?;
         let mut response = v1::RequestPlanResponse { required, ..<_>::default() };
-        if !required || steps.is_empty() {
+        if !(required || dry_run) || steps.is_empty() {
             return Ok(response);
         }
 
@@ -131,6 +131,9 @@ impl PoliciesService {
             result.map_err(|status| errors::of_plan_step(&status, position + 1, name))?;
             // Most steps never wait, and Raft needs this thread too.
             tokio::task::yield_now().await;
+        }
+        if !required {
+            return Ok(response);
         }
         let state = commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
             model::request_plan(ctx, by, &rehearsal.lock(), dry_run)
