@@ -126,14 +126,7 @@ pub(super) fn print_dev_greeting(
     ))?;
     output.print_text("\n# for clients of AWS KMS, such as `aws kms create-key`:")?;
     output.print_text(aws_access_key.exports(home, address, region).trim_end())?;
-    let token_file = if *profile == "dev" { "strongroom-dev-token.txt" } else { "user-token.txt" };
-    // These stay comments, because the terminal may be set up for a real Vault.
-    output.print_text(format!(
-        "# for clients of Vault's transit API:\n\
-         #   export VAULT_ADDR=https://{address} VAULT_CACERT={} VAULT_TOKEN=$(cat {})",
-        shell_quote_path(&home.ca_certificate_path()),
-        shell_quote_path(&home.folder().join(token_file))
-    ))?;
+    output.print_text(transit_exports(home, server_info))?;
     if let Some(endpoint) = s3 {
         output.print_text("# and for clients of S3, such as `aws s3 mb s3://first`:")?;
         output.print_text(format!("export AWS_ENDPOINT_URL_S3={endpoint}"))?;
@@ -149,6 +142,22 @@ pub(super) fn print_dev_greeting(
          #   strongroom key create --alias orders\n\
          #   strongroom audit list --key-id $KEY\n\
          # Ctrl-C ends the server.",
+    )
+}
+
+/// Returns the variables for clients of the transit API. They are comments, because the terminal may
+/// be set up for a real Vault.
+fn transit_exports(home: &DevDirectory, server_info: &DevServerInfo) -> String {
+    let token = match server_info.profile {
+        "dev" => home.folder().join("strongroom-dev-token.txt"),
+        _ => home.user_token_path(),
+    };
+    format!(
+        "# for clients of Vault's transit API:\n\
+         #   export VAULT_ADDR=https://{} VAULT_CACERT={} VAULT_TOKEN=$(cat {})",
+        server_info.address,
+        shell_quote_path(&home.ca_certificate_path()),
+        shell_quote_path(&token)
     )
 }
 
