@@ -92,6 +92,15 @@ pub fn collect(core: &NodeCore) -> Vec<OperatorWarning> {
     for (kind, message) in backup_location_warnings(&core.replica.backups.progress()) {
         warn(kind, message);
     }
+    // An approver checks the status right after rejecting, so don't wait for the next sample.
+    if sample.is_approval_share_used_up
+        && crate::samples::is_approval_share_used_up(core) == Some(true)
+    {
+        let message = "somebody has used up their share of the changes that wait for a second person, \
+             so their further changes are refused: see `strongroom approval list`, and reject unwanted \
+             ones with `strongroom approval reject --author WHO`";
+        warn(Kind::PendingChanges, message.to_owned());
+    }
     if let Some(message) = crate::rekey::keyring_warning(core) {
         warn(Kind::Keyring, message.to_owned());
     }
@@ -241,7 +250,7 @@ fn continuous_backup_warning(progress: &BackupProgress) -> Option<String> {
 
 /// Returns the conditions that cause a warning for as long as they hold: the kind, whether it holds
 /// now, and the message.
-fn warning_conditions(core: &NodeCore) -> [(Kind, bool, &'static str); 18] {
+fn warning_conditions(core: &NodeCore) -> [(Kind, bool, &'static str); 17] {
     let (backups, audit) = (core.monitoring.sample().backups, core.monitoring.sample().audit);
     [
         (
@@ -257,15 +266,6 @@ fn warning_conditions(core: &NodeCore) -> [(Kind, bool, &'static str); 18] {
                 .is_ok_and(|cluster| cluster.migration.holds_anything()),
             "the upgrade would give more access or change a feed's event names, so those parts are held \
              back: an administrator must run `strongroom cluster migration`",
-        ),
-        (
-            Kind::PendingChanges,
-            // An approver checks the status right after rejecting, so don't wait for the next sample.
-            core.monitoring.sample().is_approval_share_used_up
-                && crate::samples::is_approval_share_used_up(core) == Some(true),
-            "somebody has used up their share of the changes that wait for a second person, so their \
-             further changes are refused: see `strongroom approval list`, and reject unwanted ones with \
-             `strongroom approval reject --author WHO`",
         ),
         (
             Kind::Traces,

@@ -43,19 +43,33 @@ pub(crate) fn require_approval_unless_waived(
     request: ChangeRequest,
     affected: &[AffectedKey<'_>],
 ) -> ReadOutcome<()> {
-    // An approval comes first, so that it is used up and can't serve a second time.
-    let Err(refusal) = require_approval(reader, caller, request)? else { return Ok(Ok(())) };
+    // The rehearsal of a plan must not note a waived step as one that needs approval.
+    if caller.approval.is_rehearsal() && waive(reader, caller, affected)? {
+        return Ok(Ok(()));
+    }
+    // Otherwise an approval comes first, so that it is used up and can't serve a second time.
+    Ok(match require_approval(reader, caller, request)? {
+        Err(refusal) if !waive(reader, caller, affected)? => Err(refusal),
+        _ => Ok(()),
+    })
+}
+
+/// Marks the decision as waived if the caller has the waiver for all `affected` keys, and returns
+/// whether it has.
+fn waive(
+    reader: &mut DecisionReader<'_>,
+    caller: &AuthenticatedCaller,
+    affected: &[AffectedKey<'_>],
+) -> Result<bool, ReadError> {
+    assert!(!affected.is_empty(), "a change that can be waived affects a key");
     let mut statements = Vec::new();
     for key in affected {
-        match find_waiver(reader, caller, *key)? {
-            Some(statement) => statements.push(statement),
-            None => return Ok(Err(refusal)),
-        }
+        let Some(statement) = find_waiver(reader, caller, *key)? else { return Ok(false) };
+        statements.push(statement);
     }
     statements.dedup();
-    assert!(!statements.is_empty(), "a change that can be waived affects a key");
     reader.set_approval(ApprovalStatus::Waived(statements.join(", and ")));
-    Ok(Ok(()))
+    Ok(true)
 }
 
 /// Returns the statement that waives the second person for a key, in words.

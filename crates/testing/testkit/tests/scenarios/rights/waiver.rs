@@ -119,6 +119,28 @@ async fn an_application_signs_up_200_tenants_and_removes_them_and_touches_no_oth
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_plan_waits_only_if_it_has_a_step_that_is_not_waived() {
+    let site = Site::new("waiver-plans").await;
+    site.shell().expect_output("token create --user signup --role policy --token-out app", 0, "");
+    let mut statements = statements_of_manual();
+    statements.push(allow(json!(["kms:Describe*", "kms:Get*", "kms:List*"])));
+    site.give("signup", &statements.into()).await;
+    site.require_second_person().await;
+    let keys = |name: &str, tenant: &str| {
+        format!("[keys.\"tenants/{name}\"]\ntags = {{ app = \"signup\", tenant = \"{tenant}\" }}\n")
+    };
+    site.write("keys.toml", keys("a", "a") + &keys("b", "b"));
+    let apply = "--token-file app apply keys.toml";
+    site.shell().expect_output(apply, 0, "");
+    assert_eq!(site.json("approval list")["changes"], json!([]));
+
+    site.write("keys.toml", keys("c", "c") + &keys("b", "other") + &keys("d", "d"));
+    site.run_with_approval(apply).await;
+    assert_eq!(site.json("approval list")["changes"], json!([]));
+    site.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_application_without_the_action_fills_only_its_share() {
     let site = Site::new("waiver-share").await;
     let mut statements = statements_of_manual();
