@@ -278,7 +278,7 @@ pub async fn open_node(
     note_formed(&raft, &lifecycle);
 
     let reports = Arc::new(MemberReports::from_config(&config, clock.clone()));
-    let time = MembersTime::new(&clock, &raft, &reports, &observed.applied_time);
+    let time = MembersTime::new(config.node.id, &clock, &raft, &reports, &observed.applied_time);
     let batch_signer = KeyringBatchSigner::new(&lifecycle, &signatures);
     let hash_points = Arc::clone(&observed.hash_points);
     let admission = Arc::new(BatchAdmission::new(

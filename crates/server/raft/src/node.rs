@@ -435,6 +435,12 @@ impl RaftNode {
         }
     }
 
+    /// Accepts entries stamped up to a day after `time`, even if this node's clock is earlier.
+    /// Cluster time stays ahead after a majority's clocks were, and must not stop the cluster then.
+    pub fn set_plausible_time(&self, time: strongroom_base::UnixMillis) {
+        self.0.service.plausible_time_ms.fetch_max(time.0, Ordering::Relaxed);
+    }
+
     /// Returns the current Raft status of this node.
     #[must_use]
     pub fn status(&self) -> RaftStatus {

@@ -131,8 +131,9 @@ impl BackupService {
         request: v1::RestoreBackupRequest,
     ) -> Result<v1::RestoreBackupResponse, HandlerError> {
         require_operator(&caller)?;
+        let response = restore::restore(&self.core, &caller, request).await?;
         acceptance::confirm_by_other_machine(&self.core, caller.clock.as_ref());
-        Ok(restore::restore(&self.core, &caller, request).await?)
+        Ok(response)
     }
 
     /// Handles `PrepareKeyRestore`: returns a one-time public key for which an operator encrypts a

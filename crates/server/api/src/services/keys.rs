@@ -57,6 +57,8 @@ impl KeysService {
                 Ok(view.map(|view| (view, generation)))
             })
             .await?;
+        let valid_to = view.valid_to.map(|end| self.core.cluster.time.shown_expiry(end));
+        let view = model::KeyView { valid_to, ..view };
         Ok(v1::DescribeKeyResponse { key_metadata: Some(key_metadata(&view)), generation })
     }
 

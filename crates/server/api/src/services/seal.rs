@@ -401,8 +401,11 @@ impl SealService {
         // Wipe the share however this call ends.
         let share = Zeroizing::new(request.share);
         let _entry = self.acquire_share_entry_permit(&caller)?;
+        let is_unsealing = !self.core.lifecycle.phase().has_secrets();
         self.enter_share(&caller, &share).await?;
-        acceptance::confirm_by_other_machine(&self.core, caller.clock.as_ref());
+        if is_unsealing {
+            acceptance::confirm_by_other_machine(&self.core, caller.clock.as_ref());
+        }
         let status = Some(seal_status(&self.core));
         Ok(v1::SubmitShareResponse { status })
     }

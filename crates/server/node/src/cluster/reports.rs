@@ -244,11 +244,12 @@ impl MemberReports {
             .unwrap_or_default()
     }
 
-    /// Returns the present times of the members that reported recently. `own_clock` is this node's
+    /// Returns the present times of those `voters` that reported recently. `own_clock` is this node's
     /// wall clock.
-    pub(super) fn clocks(&self, own_clock: UnixMillis) -> Vec<MemberTimes> {
+    pub(super) fn clocks(&self, own_clock: UnixMillis, voters: &[NodeId]) -> Vec<MemberTimes> {
         let newest = self.newest_by_member.read();
-        let advanced = newest.values().filter(|report| report.is_fresh()).filter_map(|report| {
+        let reports = voters.iter().filter_map(|voter| newest.get(voter));
+ let advanced = reports.filter(|report| report.is_fresh()).filter_map(|report| {
             let age_ms = whole_ms(report.received_at.elapsed());
             // The monotonic clock stands still while a machine is suspended. So after a leap of
             // the wall clock, nobody knows how old the report is.

@@ -15,7 +15,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use strongroom_base::UnixMillis;
+use strongroom_base::{NodeId, UnixMillis};
 use strongroom_model::{Clocks, TOLERATED_LEAD_MS};
 use strongroom_raft::RaftNode;
 
@@ -73,8 +73,7 @@ impl TimeReading {
 }
 
 /// Compares the members' clocks with this node's monotonic clock and its state.
-pub struct MembersTime {
-    clock: WallClock,
+pub struct MembersTime { node: NodeId, clock: WallClock,
     raft: RaftNode,
     reports: Arc<MemberReports>,
     /// Cluster time in this node's state, in Unix milliseconds.
@@ -88,22 +87,23 @@ struct FilterState {
     filter: LeapFilter,
     /// Every request needs a reading, so the newest one is used again for a moment.
     newest: Option<(Instant, TimeReading)>,
+    /// The latest time that cluster time can have by right, minus the uptime.
+    highest_origin_ms: u64,
 }
 
 impl MembersTime {
-    pub(crate) fn new(
-        clock: &WallClock,
+    pub(crate) fn new(node: NodeId, clock: &WallClock,
         raft: &RaftNode,
         reports: &Arc<MemberReports>,
         applied: &Arc<AtomicU64>,
     ) -> Arc<Self> {
-        Arc::new(Self {
-            clock: clock.clone(),
+        let highest_origin_ms = applied.load(Ordering::Acquire);
+        Arc::new(Self { node, clock: clock.clone(),
             raft: raft.clone(),
             reports: Arc::clone(reports),
             applied: Arc::clone(applied),
             started: Instant::now(),
-            state: Mutex::default(),
+            state: Mutex::new(FilterState { highest_origin_ms, ..FilterState::default() }),
         })
     }
 
@@ -120,6 +120,10 @@ impl MembersTime {
         }
         let reading = self.evaluate(&mut state.filter, own);
         state.newest = Some((now, reading));
+        // The leader's stamps don't count here, or it could move the limit on them day by day.
+        let (uptime_ms, by_majority) = (self.uptime_ms(), reading.median.unwrap_or_default().min(reading.present));
+        state.highest_origin_ms = state.highest_origin_ms.max(by_majority.0.saturating_sub(uptime_ms));
+        self.raft.set_plausible_time(UnixMillis(state.highest_origin_ms).plus_ms(uptime_ms));
         reading
     }
 
@@ -152,9 +156,14 @@ impl MembersTime {
     }
 
     fn evaluate(&self, filter: &mut LeapFilter, own: UnixMillis) -> TimeReading {
-        let others = self.reports.clocks(own);
-        let mut clocks = Vec::from_iter(others.iter().map(|member| member.clock).chain([own]));
-        let median = median_clock(&mut clocks, self.raft.status().members.len());
+        // Only voters count, so that there is a median whenever Raft has a quorum.
+        let members = self.raft.status().members;
+        let voters = members.iter().filter(|member| member.voter).map(|voter| voter.member.node);
+        let voters = Vec::from_iter(voters);
+        let others = self.reports.clocks(own, &voters);
+        let own_vote = (voters.is_empty() || voters.contains(&self.node)).then_some(own);
+        let mut clocks = Vec::from_iter(others.iter().map(|member| member.clock).chain(own_vote));
+        let median = median_clock(&mut clocks, voters.len());
         let uptime_ms = self.uptime_ms();
         if let Some(median) = median.filter(|_| self.clock.is_trusted()) {
             filter.confirm(median, uptime_ms);

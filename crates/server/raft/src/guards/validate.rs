@@ -135,8 +135,8 @@ pub(crate) fn newest_committed(request: &AppendRequest, committed: LogId) -> Opt
     positions.take_while(|position| position.index <= committed.index).last()
 }
 
-/// Checks that no command's timestamp is more than [`STAMP_AHEAD_MS_MAX`] after `now`, this node's
-/// wall-clock time.
+/// Checks that no command's timestamp is more than [`STAMP_AHEAD_MS_MAX`] after `now`, the latest
+/// time that this node finds plausible.
 pub(crate) fn check_timestamps(
     request: &AppendRequest,
     now: SystemTime,

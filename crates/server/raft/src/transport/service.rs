@@ -71,6 +71,8 @@ pub struct RaftService {
     /// The newest term in which a leader's log contradicted this node's, so that the error is
     /// logged once per term.
     last_diverged_term: Arc<AtomicU64>,
+    /// The latest time that a majority's clocks may have given cluster time, in Unix milliseconds.
+    pub(crate) plausible_time_ms: Arc<AtomicU64>,
     /// The disk counts as hanging if a write takes longer than this.
     flush_lag_max: Duration,
 }
@@ -103,6 +105,7 @@ impl RaftService {
             leader_heard_at,
             silent: watch::Sender::new(config.silent),
             last_diverged_term: Arc::default(),
+ plausible_time_ms: Arc::default(),
             flush_lag_max: Duration::from_millis(config.election_max_ms),
         }
     }
@@ -200,7 +203,8 @@ impl RaftService {
     ) -> Result<(), Status> {
         self.check_vote(origin, &append.vote)?;
         self.require_same_log(append).await?;
-        validate::check_timestamps(append, SystemTime::now())?;
+        let plausible = Duration::from_millis(self.plausible_time_ms.load(Ordering::Relaxed));
+        validate::check_timestamps(append, SystemTime::now().max(SystemTime::UNIX_EPOCH + plausible))?;
         self.require_authorised_memberships(append).await?;
         self.record_peer_term(origin, append.vote.leader_id.term);
         *self.leader_heard_at.lock() = Some(Instant::now());

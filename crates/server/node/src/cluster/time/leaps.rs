@@ -48,7 +48,7 @@ struct BelievableRange {
     floor: u64,
     /// Clocks above it have leapt too far.
     ceiling: u64,
-    /// The origin that was last believed. It counts while the clocks are unknown or too far ahead.
+    /// The origin that was last believed. It counts while the clocks are unknown or out of range.
     latest: u64,
 }
 
@@ -128,20 +128,18 @@ impl LeapFilter {
         }
     }
 
-    /// Believes the clocks at `median` if they are within `range`.
+    /// Believes the clocks at `median` if they are within `range`. Following clocks that are behind
+    /// would slow cluster time down, and so prolong all credentials.
     fn follow(&mut self, range: &mut BelievableRange, median: u64) {
-        if median + NOISE_MS < range.floor {
-            // Following them would slow cluster time down, and so prolong all credentials.
-            range.latest = range.floor;
-        } else if median <= range.ceiling {
-            range.latest = median;
-            if !self.is_running {
-                // The downtime is known now. The floor stays, so that a clock that was wrong
-                // during the start is believed again as soon as it is corrected.
-                range.ceiling = median + RUNNING_LEAP_MS_MAX;
-                self.is_running = true;
-            }
+        if median + NOISE_MS < range.floor || median > range.ceiling {
+            return;
         }
+        if !self.is_running {
+            // The downtime is known now.
+            *range = BelievableRange::starting_at(median, RUNNING_LEAP_MS_MAX);
+            self.is_running = true;
+        }
+        range.latest = median;
     }
 
     /// Notes the clocks' origin, and returns whether they have not leapt for a day.

@@ -211,9 +211,10 @@ async fn everything_works(store: &Store) -> Site {
 /// Records more events than the nodes keep. Such events are archived at once.
 async fn overflow(shell: &CliRunner<'_>, caller: &Caller) {
     shell.expect_output("audit retention set --max-size 1MiB", 0, "");
-    let value = "a".repeat(3000);
-    for _ in 0..800 {
-        caller.data_key("alias/none", &[("for", &value)]).await.unwrap_err();
+    let request = strongroom_wire::v1::GenerateRandomRequest { number_of_bytes: 1 };
+    for _ in 0..100 {
+        let calls = (0..70).map(async |_| caller.crypto().generate_random(request).await);
+        futures::future::try_join_all(calls).await.unwrap();
     }
 }
 

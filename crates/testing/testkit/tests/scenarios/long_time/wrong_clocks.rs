@@ -117,7 +117,8 @@ impl ClockedSite {
     }
 
     /// Enters the share like a holder whose own clock says nothing to the node.
-    async fn unseal_without_confirming(&self, nodes: &[Arc<Node>]) { for node in nodes {
+    async fn unseal_without_confirming(&self, nodes: &[Arc<Node>]) {
+        for node in nodes {
             // A node refuses until it has learned again that it belongs to a cluster.
             let share = &self.cluster.init_secrets().shares[0];
             let entered = || async { Ok(node.submit_share(share).await?) };
@@ -285,6 +286,25 @@ async fn auto_unseal_believes_a_week_at_once() {
     site.cluster.finish().await.unwrap();
 }
 
+/// Members refuse entries that are far ahead of their own clocks, but not of a time that they believed.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_believed_leap_of_weeks_does_not_stop_the_cluster_once_it_is_corrected() {
+    let site = ClockedSite::new("weeks-ahead", 3).await;
+    site.restart_with_clocks(2, 20 * DAY).await;
+    site.unseal_without_confirming(site.cluster.nodes()).await;
+    for seconds in [20 * DAY, 0] {
+        site.set_clocks(2, seconds);
+        for node in site.cluster.nodes() {
+            let serves = || async { Ok(site.use_key(node, &site.tenant.user).await?) };
+            wait::until("every node serves", RECOVERY, serves).await.unwrap();
+        }
+    }
+    site.restart_with_clocks(2, 0).await;
+    site.cluster.unseal_all().await.unwrap();
+    site.assert_works_nowhere(&site.lasting_token, "corrected").await;
+    site.cluster.finish().await.unwrap();
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn auto_unseal_after_two_months_waits_for_a_person() {
     let site = ClockedSite::new("two-months-off", 3).await;
@@ -334,12 +354,12 @@ async fn a_certificate_that_is_not_valid_yet_is_reported_and_renewed() {
     let site = ClockedSite::new("early-certificate", 1).await;
     let node = site.cluster.node(1);
     site.add_unsealer();
-    node.kill().unwrap();
-    site.set_clocks(1, 30 * DAY);
-    let shell = site.shell().with_env(site.clocks[0].environment());
+    let later = SkewedClock::create(site.folder.path().join("later")).unwrap().unwrap();
+    later.set(30 * DAY).unwrap();
+    let shell = site.shell().with_env(later.environment());
     shell.expect_output("tls node --renew --dir pki --id 1", 0, "");
-    site.set_clocks(1, 0);
-    node.start().await.unwrap();
+    // A running node refuses such a file, but one that starts has no other.
+    site.restart_with_clocks(1, 0).await;
     let is_reported = || async {
         let (page, status) = (node.fetch("/readyz").await?.1, node.fetch("/status").await?.1);
         ensure!(page.contains("not valid yet") && status.contains("certificate_early"), "{page}");

@@ -142,11 +142,10 @@ impl OpenedFixture {
         let (old, user) = (self.events().await, self.caller(0, As::User));
         let shell = self.archives(place);
         shell.expect_output("audit retention set --max-size 1MiB", 0, "");
-        let value = "a".repeat(3000);
-        // Refusals, because a use would change what is said of its key.
-        let used =
-            async |_| drop(user.data_key("alias/none", &[("for", &value)]).await.unwrap_err());
-        stream::iter(0..1000).for_each_concurrent(TOGETHER, used).await;
+        // Random bytes, because a use of a key would change what is said of it.
+        let request = strongroom_wire::v1::GenerateRandomRequest { number_of_bytes: 1 };
+        let used = async |_| drop(user.crypto().generate_random(request).await.unwrap());
+        stream::iter(0..7000).for_each_concurrent(64, used).await;
         self.wait_pruned(old.len()).await;
         fs::write(self.cluster.folder().join("audit.pub"), shell.run(&["audit", "key"]).unwrap())
             .unwrap();

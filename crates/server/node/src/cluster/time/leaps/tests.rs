@@ -74,7 +74,9 @@ fn a_leap_is_believed_at_once_only_if_it_is_ahead_and_small() {
         assert_eq!(node.sees(leap), expected, "{was_running}, {leap}");
         node.wait(HOUR);
         assert_eq!(node.observe(None), expected, "without a majority: {was_running}, {leap}");
-        assert_eq!(node.sees(0), (0, false), "corrected: {was_running}, {leap}");
+        // A believed downtime can't be told from the truth, so its correction is a leap back.
+        let corrected = if was_running { 0 } else { expected.0 };
+        assert_eq!(node.sees(0), (corrected, false), "corrected: {was_running}, {leap}");
     }
 }
 
