@@ -202,9 +202,9 @@ async fn ceph_creates_uses_and_deletes_the_key_of_a_bucket() -> anyhow::Result<(
             (404, json!({ "errors": [] }))
         );
     }
-    // A caller that loses a race leaves no key.
+    // A caller that loses a race leaves no key. The test cluster has one of its own.
     let keys = site.administrator().call("Keys/ListKeys", json!({})).await?;
-    assert_eq!(keys["keys"].as_array().unwrap().len(), 2, "{keys}");
+    assert_eq!(keys["keys"].as_array().unwrap().len(), 1 + 2, "{keys}");
 
     // The team reaches no key outside its own names.
     root.data("transit/keys/bank", NOTHING).await?;

@@ -124,9 +124,15 @@ impl Site {
         TransitClient::new(&self.cluster, address, &text(&access_key["token"])).unwrap()
     }
 
-    /// Returns the newest entries of the journal, which compares the rows of every transaction.
-    async fn newest_changes(&self) -> Value {
-        self.administer("Audit/ListChanges", json!({ "limit": 3 })).await["changes"].take()
+    /// Returns the newest entry of the journal, which compares the rows of every transaction. Entries
+    /// that only store a pending change don't count.
+    async fn newest_change(&self) -> Value {
+        let page = self.administer("Audit/ListChanges", json!({ "limit": 10 })).await;
+        let is_beyond_approvals = |entry: &&Value| {
+            let mut differences = entry["differences"].as_array().unwrap().iter();
+            differences.any(|difference| !text(&difference["object"]).starts_with("approval/"))
+        };
+        page["changes"].as_array().unwrap().iter().find(is_beyond_approvals).unwrap().clone()
     }
 
     /// Sends a request as `app`, first without rights, and then with each action that a refusal has
@@ -140,9 +146,9 @@ impl Site {
         loop {
             let allowed = [&actions[..], &["kms:GenerateRandom".to_owned()]].concat();
             self.put("app", &allow(allowed)).await.unwrap();
-            let before = self.newest_changes().await;
+            let before = self.newest_change().await;
             let result = send().await;
-            let after = self.newest_changes().await;
+            let after = self.newest_change().await;
             let refusal = match result {
                 Ok(response) => {
                     assert!(!actions.is_empty(), "{request} needs no right");
@@ -150,7 +156,7 @@ impl Site {
                 }
                 Err(refusal) => refusal,
             };
-            assert!(after == before, "{request}: {refusal}, but there is {:#}", after[0]);
+            assert!(after == before, "{request}: {refusal}, but there is {after:#}");
             let named = refusal.split_once("not authorized to perform: ");
             let action = named.and_then(|(_, rest)| rest.split(' ').next()).map(str::to_owned);
             let action = action.filter(|action| !actions.contains(action));
@@ -197,10 +203,10 @@ async fn a_refused_request_of_transit_changes_nothing() {
     site.put("app", &allow("kms:*")).await.unwrap();
     send_transit(&app, "transit/keys/b/rotate", "null").await.unwrap();
     site.shell().expect_output("key disable b", 0, "");
-    let before = site.newest_changes().await;
+    let before = site.newest_change().await;
     let settings = json!({ "min_decryption_version": 2, "auto_rotate_period": "90d" });
     app.refused("transit/keys/b/config", settings, 400, "KEY_DISABLED").await.unwrap();
-    assert_eq!(site.newest_changes().await, before);
+    assert_eq!(site.newest_change().await, before);
     site.finish().await;
 }
 
@@ -212,10 +218,10 @@ async fn a_request_of_transit_waits_for_one_approval_and_changes_nothing_meanwhi
     let app = site.transit(&access_key);
     for [_, line, body, _] in transit_changes().filter(|[operation, ..]| *operation != "RotateKey")
     {
-        let before = site.newest_changes().await;
+        let before = site.newest_change().await;
         let refusal = send_transit(&app, line, body).await.unwrap_err();
         assert_eq!(send_transit(&app, line, body).await.unwrap_err(), refusal);
-        assert_eq!(site.newest_changes().await, before, "{line} {body}");
+        assert_eq!(site.newest_change().await, before, "{line} {body}");
         let [id] = &site.approve_all().await[..] else { panic!("{line} {body}: {refusal}") };
         assert!(refusal.contains(id), "{refusal}");
         send_transit(&app, line, body).await.unwrap();
@@ -224,7 +230,8 @@ async fn a_request_of_transit_waits_for_one_approval_and_changes_nothing_meanwhi
         send_transit(&app, "transit/keys/a/rotate", "null").await.ok();
     }
     let keys = site.administer("Keys/ListKeys", json!({})).await;
-    assert_eq!(keys["keys"].as_array().unwrap().len(), 2, "{keys}");
+    // The test cluster has one key of its own.
+    assert_eq!(keys["keys"].as_array().unwrap().len(), 1 + 2, "{keys}");
     site.finish().await;
 }
 
@@ -333,9 +340,9 @@ async fn a_refused_key_allow_leaves_no_user() {
     let needed = ["kms:CreateGrant", "strongroom:CreateAccessKey"];
     for missing in needed {
         site.put("app", &json!([allow(["kms:*", "strongroom:*"]), deny(missing)])).await.unwrap();
-        let before = site.newest_changes().await;
+        let before = site.newest_change().await;
         app.expect_output("key allow orders --user shop --token-out shop.token", 1, DENIED);
-        assert_eq!(site.newest_changes().await, before, "{missing}");
+        assert_eq!(site.newest_change().await, before, "{missing}");
     }
     site.finish().await;
 }
