@@ -139,9 +139,8 @@ pub async fn allow_application<C: Calls>(
     });
     let grant = CreateGrantRequest {
         key_id: key.key_id.clone(),
-        grantee_principal: existing
-            .as_ref()
-            .map_or_else(|| new_user_arn(key, name, team), |user| user.arn.clone()),
+        // A new user's ARN is not known yet, because the cluster may choose its path.
+        grantee_principal: existing.as_ref().map_or(name, |user| &user.arn).to_owned(),
         operations,
         name: "application".to_owned(),
         constraints,
@@ -174,12 +173,4 @@ pub async fn allow_application<C: Calls>(
         None => GrantEffect::Unknown,
     };
     Ok(ApplicationAccess { grant_id, access_key, effect })
-}
-
-/// Returns the ARN that a new user will have in the account of `key`. A grant needs the ARN, because
-/// a name with a dot could also be a service's.
-fn new_user_arn(key: &KeyMetadata, name: &str, team: Option<&Team>) -> String {
-    let key_arn_field = |position| key.arn.split(':').nth(position).unwrap_or_default();
-    let path = team.map_or_else(|| "/".to_owned(), Team::path);
-    format!("arn:{}:iam::{}:user{path}{name}", key_arn_field(1), key_arn_field(4))
 }

@@ -939,10 +939,6 @@ operations! {
     CountRefusals = 386: Administration, Kms, [Upkeep], NoKey,
         CLUSTER, NO_CALL;
 
-    /// Asks for one approval of several requests.
-    // Every caller may ask, because each step has its own access check.
-    RequestPlan = 388: Administration, Kms, [Change(OnlyGives, Journal)], NoKey,
-        roles(ANY_ROLE, [WhoAmI]), any_node("Policies/RequestPlan", Changes);
     /// Changes several settings of a key at once.
     // A request needs only the actions, and the key states, of the settings that it has.
     ConfigureKey = 387: Administration, Kms, [Change(MayRevoke, Journal)], AnyState,
@@ -950,6 +946,10 @@ operations! {
             [PutKeyPolicy, EnableKeyRotation, DisableKeyRotation, TagResource],
             "Change these settings of the key {key}"),
         any_node("Keys/ConfigureKey", Changes);
+    /// Asks for one approval of several requests.
+    // Every caller may ask, because each step has its own access check.
+    RequestPlan = 388: Administration, Kms, [Change(OnlyGives, Journal)], NoKey,
+        roles(ANY_ROLE, [WhoAmI]), any_node("Policies/RequestPlan", Changes);
 }
 
 /// The calls that are not recorded in the audit log.

@@ -180,6 +180,12 @@ export const approveChange = async ({ token }) => {
   await click(first, "Complete: Set the policy shop");
   await sees(first, "The change is made.");
   assert.match(strongroom(token, "policy", "show", "shop").document, /kms:Decrypt/);
+  // A command of several steps is one plan, whose steps the approver reads.
+  assert.throws(() => strongroom(token, "team", "create", "planned"), /APPROVAL_REQUIRED/);
+  await follow(other, "Approvals");
+  await sees(other, "Step 3: Give the policy team.planned to planned-lead");
+  await click(other, "Reject: Carry out a plan of 5 steps");
+  await sees(other, "The change is rejected.");
   await first.context().close();
   await other.context().close();
 };

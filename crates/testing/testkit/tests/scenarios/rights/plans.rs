@@ -1,5 +1,7 @@
 //! Under the second-person rule, a command of several steps takes one approval.
 
+use strongroom_testkit::FakeObjectStore;
+
 use super::*;
 
 /// A first file, with 11 changes. Most depend on an earlier one.
@@ -35,8 +37,9 @@ async fn the_first_apply_takes_one_approval_and_two_runs() {
     site.write("file.toml", FILE);
     let shell = site.shell();
 
+    let keys = site.json("key list");
     shell.expect_output("apply file.toml", 1, "11 of 11 changes wait for a second person");
-    assert_eq!(site.json("key list")["keys"], json!([]));
+    assert_eq!(site.json("key list"), keys);
     let listed = shell.expect_output("approval list", 0, "a plan of 11 steps");
     for text in ["Step 7: Create key", "alias/orders to the key (new in step 7)", "kms:DescribeKey"]
     {
@@ -118,5 +121,33 @@ async fn a_plan_tests_and_marks_its_backup_location_only_after_the_approval() {
     assert_eq!(std::fs::read_dir(place).unwrap().count(), 0);
     site.run_all(&["apply file.toml", "key show orders"]);
     assert_ne!(std::fs::read_dir(place).unwrap().count(), 0);
+    site.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_plan_with_a_secret_is_finished_only_by_its_author_with_the_same_secret() {
+    let store = FakeObjectStore::start().await.unwrap();
+    let builder = Cluster::builder("plans-secret").nodes(1).set("audit", "allow_http", true);
+    let site = Site::on(builder.serving().await.unwrap());
+    site.require_second_person().await;
+    let archive = format!("destination = 's3://bucket/kms'\nendpoint = '{}'", store.endpoint());
+    site.write("file.toml", format!("[cluster.audit_archive]\n{archive}\nallow_http = true\n[keys.orders]"));
+    let shell = site.shell().with_env(FakeObjectStore::CREDENTIAL_VARIABLES);
+    shell.expect_output("apply file.toml", 1, "3 of 3 changes wait");
+    assert_eq!(store.requests(), 0);
+    let [change] = site.approve_all().await.try_into().unwrap();
+    shell.expect_output(&format!("approval complete {change}"), 1, "does not keep all");
+
+    let step = |request: Value| json!({ "change_id": change, "step_number": 1, "request": request });
+    let complete = async |request| site.root.call("Policies/CompleteChange", step(request)).await;
+    refused(complete(Value::Null).await, "INVALID_ARGUMENT", "secret");
+    // An empty request would turn the archive off.
+    refused(complete(json!("")).await, "NOT_IN_PLAN", "");
+    let other_secret = site.shell().with_env(FakeObjectStore::CREDENTIAL_VARIABLES);
+    let other_secret = other_secret.with_env([("AWS_SECRET_ACCESS_KEY", "another")]);
+    assert!(!other_secret.expect_output("apply file.toml", 1, "APPROVAL_REQUIRED").contains(&change));
+
+    shell.expect_output("apply file.toml", 0, "Changes made: 3");
+    assert_ne!(store.requests(), 0);
     site.finish().await;
 }
