@@ -138,6 +138,13 @@ pub(crate) fn simulate_waiver(
     reference: &KeyReference,
     key: Option<&Key>,
 ) -> ReadOutcome<()> {
+    let denied = |kind, problem: &str| {
+        let cause = format!("denied: {problem}");
+        Ok(Err(Refusal::not_authorised(WAIVER_OPERATION, kind, problem, &cause)))
+    };
+    if caller.role_ceiling().is_some() {
+        return denied(DenialKind::FixedRole, "no fixed role has this action");
+    }
     let target = key.map_or(AccessTarget::Missing(reference), AccessTarget::Key);
     or_return!(permit_by_policies(reader, caller, request, target)?.map(drop));
     let problem = if is_held_back(reader) {
@@ -149,6 +156,5 @@ pub(crate) fn simulate_waiver(
     } else {
         return Ok(Ok(()));
     };
-    let cause = format!("denied: {problem}");
-    Ok(Err(Refusal::not_authorised(WAIVER_OPERATION, DenialKind::NoAllow, problem, &cause)))
+    denied(DenialKind::NoAllow, problem)
 }

@@ -1,16 +1,13 @@
 //! Applications that manage their own keys under the second-person rule, by the manual's recipes,
 //! and one that lacks the action.
 
-use futures::{StreamExt as _, stream};
 use strongroom_base::limits::PENDING_CHANGES_OF_PERSON_MAX;
-use strongroom_testkit::{TransitClient, evidence};
-use strongroom_wire::v1::EventFilter;
+use strongroom_testkit::TransitClient;
 
 use super::*;
 use crate::production::comes_to_say;
 
 const WAITS: &str = "APPROVAL_REQUIRED";
-const TENANTS: usize = 200;
 
 /// Returns the first block of this language after `words` in a page of the manual.
 fn block_after<'a>(page: &'a str, words: &str, language: &str) -> &'a str {
@@ -50,72 +47,6 @@ impl Person {
     async fn name_key(&self, alias: &str, key: &str) -> Result<Value, Refused> {
         self.aws_call("CreateAlias", json!({ "AliasName": alias, "TargetKeyId": key })).await
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn an_application_signs_up_200_tenants_and_removes_them_and_touches_no_other_key() {
-    let site = Site::new("waiver-tenants").await;
-    let app = &site.user("signup", &statements_of_manual().into()).await;
-    site.shell().expect_output("key create --alias tenants/not-its-own", 0, "");
-    let other = text(&site.json("key show tenants/not-its-own")["key_metadata"]["key_id"]);
-    site.require_second_person().await;
-
-    let sign_ups = stream::iter(0..TENANTS).map(|number| async move {
-        let (alias, key) = (format!("alias/tenants/{number}"), app.new_tenant_key().await);
-        app.name_key(&alias, &key).await.unwrap();
-        let request = json!({ "KeyId": alias, "KeySpec": "AES_256" });
-        app.aws_call("GenerateDataKey", request).await.unwrap();
-        (alias, key)
-    });
-    let tenants: Vec<_> = sign_ups.buffered(8).collect().await;
-
-    let (own_alias, own_key) = &tenants[0];
-    let shown = site.json(&format!("key users {own_key}"));
-    assert_eq!(shown["without_approval"][0]["name"], "signup", "{shown}");
-    assert_eq!(site.json(&format!("key users {other}"))["without_approval"], json!([]));
-    let said = site.command("doctor --production").1;
-    assert!(said.contains("ok   own-keys: ") && said.contains("own keys of signup"), "{said}");
-
-    // Another key is denied to it. With every usual action, it still waits for a second person.
-    let foreign = "alias/tenants/not-its-own";
-    let tags = [("app", "signup"), ("team", "bank")]
-        .map(|(name, value)| json!({ "TagKey": name, "TagValue": value }));
-    refused(app.aws_call("CreateKey", json!({ "Tags": tags })).await, DENIED, "");
-    let attempts = [
-        ("CreateAlias", json!({ "AliasName": "alias/tenants/new", "TargetKeyId": other })),
-        ("CreateAlias", json!({ "AliasName": "alias/bank", "TargetKeyId": own_key })),
-        ("UpdateAlias", json!({ "AliasName": own_alias, "TargetKeyId": other })),
-        ("UpdateAlias", json!({ "AliasName": foreign, "TargetKeyId": own_key })),
-        ("DeleteAlias", json!({ "AliasName": foreign })),
-        ("ScheduleKeyDeletion", json!({ "KeyId": other })),
-        (
-            "TagResource",
-            json!({ "KeyId": other, "Tags": [{ "TagKey": "app", "TagValue": "signup" }] }),
-        ),
-    ];
-    for (operation, request) in &attempts {
-        refused(app.aws_call(operation, request.clone()).await, DENIED, "");
-    }
-    site.run_with_approval("policy attach strongroom/KeyAdministrator --user signup").await;
-    for (operation, request) in &attempts {
-        refused(app.aws_call(operation, request.clone()).await, WAITS, "");
-    }
-
-    let removals = stream::iter(&tenants).for_each_concurrent(8, |(alias, key)| async move {
-        app.aws_call("ScheduleKeyDeletion", json!({ "KeyId": key })).await.unwrap();
-        app.aws_call("DeleteAlias", json!({ "AliasName": alias })).await.unwrap();
-    });
-    removals.await;
-    let aliases = site.administer("Keys/ListAliases", json!({})).await;
-    assert_eq!(aliases["aliases"].as_array().unwrap().len(), 1, "{aliases}");
-    let events = evidence::events(&site.root, EventFilter::default()).await.unwrap();
-    let waived = events.iter().filter(|event| event.parameters.contains_key("approval_waived_by"));
-    assert_eq!(waived.count(), 3 * TENANTS);
-
-    site.write("all.json", document(&allow("strongroom:ManageKeysWithoutApproval")));
-    site.run_with_approval("policy put signup all.json").await;
-    assert!(site.command("doctor --production").1.contains("RISK own-keys: "));
-    site.finish().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -211,4 +142,90 @@ async fn the_recipe_for_ceph_works_under_the_rule() -> anyhow::Result<()> {
     ceph.refused("DELETE transit/keys/bank", Value::Null, 403, "permission denied").await?;
     site.finish().await;
     Ok(())
+}
+
+mod extended {
+    use futures::{StreamExt as _, stream};
+    use strongroom_testkit::evidence;
+    use strongroom_wire::v1::EventFilter;
+
+    use super::*;
+
+    const TENANTS: usize = 200;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn an_application_signs_up_200_tenants_and_removes_them_and_touches_no_other_key() {
+        let site = Site::new("waiver-tenants").await;
+        let app = &site.user("signup", &statements_of_manual().into()).await;
+        site.shell().expect_output("key create --alias tenants/not-its-own", 0, "");
+        let other = text(&site.json("key show tenants/not-its-own")["key_metadata"]["key_id"]);
+        site.require_second_person().await;
+
+        let sign_ups = stream::iter(0..TENANTS).map(|number| async move {
+            let (alias, key) = (format!("alias/tenants/{number}"), app.new_tenant_key().await);
+            app.name_key(&alias, &key).await.unwrap();
+            let request = json!({ "KeyId": alias, "KeySpec": "AES_256" });
+            app.aws_call("GenerateDataKey", request).await.unwrap();
+            (alias, key)
+        });
+        let tenants: Vec<_> = sign_ups.buffered(8).collect().await;
+
+        let (own_alias, own_key) = &tenants[0];
+        let shown = site.json(&format!("key users {own_key}"));
+        assert_eq!(shown["without_approval"][0]["name"], "signup", "{shown}");
+        assert_eq!(site.json(&format!("key users {other}"))["without_approval"], json!([]));
+        let simulate = |who: &str, key: &str| {
+            site.command(&format!(
+                "policy simulate {who} strongroom:ManageKeysWithoutApproval --key-id {key}"
+            ))
+            .1
+        };
+        assert!(simulate("signup", own_key).contains("allowed by statement 4"));
+        assert!(simulate("signup", &other).contains("denied: "));
+        assert!(simulate("second", own_key).contains("no fixed role has this action"));
+        let said = site.command("doctor --production").1;
+        assert!(said.contains("ok   own-keys: ") && said.contains("own keys of signup"), "{said}");
+
+        // Another key is denied to it. With every usual action, it still waits for a second person.
+        let foreign = "alias/tenants/not-its-own";
+        let tags = [("app", "signup"), ("team", "bank")]
+            .map(|(name, value)| json!({ "TagKey": name, "TagValue": value }));
+        refused(app.aws_call("CreateKey", json!({ "Tags": tags })).await, DENIED, "");
+        let attempts = [
+            ("CreateAlias", json!({ "AliasName": "alias/tenants/new", "TargetKeyId": other })),
+            ("CreateAlias", json!({ "AliasName": "alias/bank", "TargetKeyId": own_key })),
+            ("UpdateAlias", json!({ "AliasName": own_alias, "TargetKeyId": other })),
+            ("UpdateAlias", json!({ "AliasName": foreign, "TargetKeyId": own_key })),
+            ("DeleteAlias", json!({ "AliasName": foreign })),
+            ("ScheduleKeyDeletion", json!({ "KeyId": other })),
+            (
+                "TagResource",
+                json!({ "KeyId": other, "Tags": [{ "TagKey": "app", "TagValue": "signup" }] }),
+            ),
+        ];
+        for (operation, request) in &attempts {
+            refused(app.aws_call(operation, request.clone()).await, DENIED, "");
+        }
+        site.run_with_approval("policy attach strongroom/KeyAdministrator --user signup").await;
+        for (operation, request) in &attempts {
+            refused(app.aws_call(operation, request.clone()).await, WAITS, "");
+        }
+
+        let removals = stream::iter(&tenants).for_each_concurrent(8, |(alias, key)| async move {
+            app.aws_call("ScheduleKeyDeletion", json!({ "KeyId": key })).await.unwrap();
+            app.aws_call("DeleteAlias", json!({ "AliasName": alias })).await.unwrap();
+        });
+        removals.await;
+        let aliases = site.administer("Keys/ListAliases", json!({})).await;
+        assert_eq!(aliases["aliases"].as_array().unwrap().len(), 1, "{aliases}");
+        let events = evidence::events(&site.root, EventFilter::default()).await.unwrap();
+        let waived =
+            events.iter().filter(|event| event.parameters.contains_key("approval_waived_by"));
+        assert_eq!(waived.count(), 3 * TENANTS);
+
+        site.write("all.json", document(&allow("strongroom:ManageKeysWithoutApproval")));
+        site.run_with_approval("policy put signup all.json").await;
+        assert!(site.command("doctor --production").1.contains("RISK own-keys: "));
+        site.finish().await;
+    }
 }
