@@ -47,9 +47,16 @@ pub async fn describe<C: Calls>(calls: &C, change: &PendingChange) -> PendingCha
             false => describe_fields(&alone),
         };
         let policy = part(&alone, "policy").to_owned();
-        if !part(&alone, "document").is_empty() {
+        // An inline policy of the same name, or a version that is not the default, must not hide
+        // the document that a later step attaches.
+        let replaces_document = match Op::from_name(&alone.operation) {
+            Some(Op::CreatePolicy | Op::PutPolicy | Op::SetDefaultPolicyVersion) => true,
+            Some(Op::CreatePolicyVersion) => part(&alone, "set_as_default") == "true",
+            _ => false,
+        };
+        if replaces_document {
             written_policies.push(policy);
-        } else if written_policies.contains(&policy) {
+        } else if part(&alone, "document").is_empty() && written_policies.contains(&policy) {
             described.diff.clear();
         }
         let state = if number <= change.steps_done { " (done)" } else { "" };

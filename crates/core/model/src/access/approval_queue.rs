@@ -113,7 +113,8 @@ fn count_by_share(
             None => None,
         };
         for share in QueueShare::of_change(change.requested_by, arn, team, change.operation) {
-            *counts.entry(share).or_insert(0) += 1;
+            // A large plan takes several places, so that the list of all changes fits one response.
+            *counts.entry(share).or_insert(0) += change.step_rows.max(1) as usize;
         }
     }
     Ok(counts)

@@ -249,7 +249,7 @@ impl MemberReports {
     pub(super) fn clocks(&self, own_clock: UnixMillis, voters: &[NodeId]) -> Vec<MemberTimes> {
         let newest = self.newest_by_member.read();
         let reports = voters.iter().filter_map(|voter| newest.get(voter));
- let advanced = reports.filter(|report| report.is_fresh()).filter_map(|report| {
+        let advanced = reports.filter(|report| report.is_fresh()).filter_map(|report| {
             let age_ms = whole_ms(report.received_at.elapsed());
             // The monotonic clock stands still while a machine is suspended. So after a leap of
             // the wall clock, nobody knows how old the report is.

@@ -73,7 +73,9 @@ impl TimeReading {
 }
 
 /// Compares the members' clocks with this node's monotonic clock and its state.
-pub struct MembersTime { node: NodeId, clock: WallClock,
+pub struct MembersTime {
+    node: NodeId,
+    clock: WallClock,
     raft: RaftNode,
     reports: Arc<MemberReports>,
     /// Cluster time in this node's state, in Unix milliseconds.
@@ -92,13 +94,17 @@ struct FilterState {
 }
 
 impl MembersTime {
-    pub(crate) fn new(node: NodeId, clock: &WallClock,
+    pub(crate) fn new(
+        node: NodeId,
+        clock: &WallClock,
         raft: &RaftNode,
         reports: &Arc<MemberReports>,
         applied: &Arc<AtomicU64>,
     ) -> Arc<Self> {
         let highest_origin_ms = applied.load(Ordering::Acquire);
-        Arc::new(Self { node, clock: clock.clone(),
+        Arc::new(Self {
+            node,
+            clock: clock.clone(),
             raft: raft.clone(),
             reports: Arc::clone(reports),
             applied: Arc::clone(applied),
@@ -121,8 +127,10 @@ impl MembersTime {
         let reading = self.evaluate(&mut state.filter, own);
         state.newest = Some((now, reading));
         // The leader's stamps don't count here, or it could move the limit on them day by day.
-        let (uptime_ms, by_majority) = (self.uptime_ms(), reading.median.unwrap_or_default().min(reading.present));
-        state.highest_origin_ms = state.highest_origin_ms.max(by_majority.0.saturating_sub(uptime_ms));
+        let (uptime_ms, by_majority) =
+            (self.uptime_ms(), reading.median.unwrap_or_default().min(reading.present));
+        state.highest_origin_ms =
+            state.highest_origin_ms.max(by_majority.0.saturating_sub(uptime_ms));
         self.raft.set_plausible_time(UnixMillis(state.highest_origin_ms).plus_ms(uptime_ms));
         reading
     }

@@ -600,10 +600,13 @@ fn decide_once(
         // A step's handler commits such a request only to record that one of its reads was denied.
         _ if effect == RequestEffect::Use => decide(&ctx, &authenticated, &mut entropy),
         Some(PlanRole::Rehearsal(rehearsal, step)) => {
+            // The audit record may have only the digest of a long text, which the approver must read.
+            let stored = caller.storable_request.as_ref();
+            let shown = stored.map_or(&caller.details.request, |stored| &stored.bytes);
             let request = RehearsedRequest {
                 request: step,
                 has_secret: caller.storable_request.is_none(),
-                fields: request::readable_fields(step.call, &caller.details.request),
+                fields: request::readable_fields(step.call, shown),
             };
             let refusal = rehearsal
                 .lock()

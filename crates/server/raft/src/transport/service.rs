@@ -105,7 +105,7 @@ impl RaftService {
             leader_heard_at,
             silent: watch::Sender::new(config.silent),
             last_diverged_term: Arc::default(),
- plausible_time_ms: Arc::default(),
+            plausible_time_ms: Arc::default(),
             flush_lag_max: Duration::from_millis(config.election_max_ms),
         }
     }
@@ -204,7 +204,10 @@ impl RaftService {
         self.check_vote(origin, &append.vote)?;
         self.require_same_log(append).await?;
         let plausible = Duration::from_millis(self.plausible_time_ms.load(Ordering::Relaxed));
-        validate::check_timestamps(append, SystemTime::now().max(SystemTime::UNIX_EPOCH + plausible))?;
+        validate::check_timestamps(
+            append,
+            SystemTime::now().max(SystemTime::UNIX_EPOCH + plausible),
+        )?;
         self.require_authorised_memberships(append).await?;
         self.record_peer_term(origin, append.vote.leader_id.term);
         *self.leader_heard_at.lock() = Some(Instant::now());

@@ -268,9 +268,20 @@ async fn run_task(host: &CommandLineHost<'_>, task: &Action) -> anyhow::Result<(
 /// Returns where the changes end that fit into one plan, from `start` on. The changes of one subject
 /// stay together, because the next run would not find a new key that has no alias yet.
 fn end_of_portion(changes: &[PlannedChange], start: usize) -> usize {
-    let (mut end, mut steps) = (start, Vec::new());
+    let is_removal = |step: &PlanStep| {
+        ["Delete", "Detach", "Remove", "Revoke", "Untag"]
+            .iter()
+            .any(|verb| step.operation.starts_with(verb))
+    };
+    let (mut end, mut steps, mut has_leaver) = (start, Vec::new(), false);
     for of_subject in changes[start..].chunk_by(|one, next| one.subject == next.subject) {
-        let mut needs_real_state = false;
+        // Credentials are revoked as soon as their plan is asked for. So whatever may replace them
+        // must be approved and made before.
+        let is_leaver = of_subject.iter().flat_map(|planned| &planned.actions).any(|action| {
+            matches!(action, Action::RevokeCredentials(_) | Action::DeleteAccessKeys(_))
+        });
+        let mut needs_real_state = is_leaver && !has_leaver && !steps.iter().all(is_removal);
+        has_leaver |= is_leaver;
         for action in of_subject.iter().flat_map(|planned| &planned.actions) {
             if let Action::Send(request) = action {
                 steps.push(request.to_step());

@@ -310,6 +310,10 @@ pub(crate) fn parse_store_access(
         if let Some((field, ..)) = texts.iter().find(|(_, bytes, max)| bytes > max) {
             return Err(invalid(field, "is too long"));
         }
+        // The approver and every reader of the settings would see it.
+        if store.ca.contains("PRIVATE KEY") {
+            return Err(invalid("ca", "must have no private key"));
+        }
     }
     Ok(store)
 }

@@ -5,7 +5,7 @@ use strongroom_model::{self as model, leap_advice};
 use strongroom_node::{
     cluster::time::acceptance,
     commit::{
-        attempt::{RequestEffect, commit},
+        attempt::{RequestEffect, commit, require_permission},
         caller::UnverifiedCaller,
         errors,
     },
@@ -25,6 +25,10 @@ impl ClusterService {
     ) -> Result<v1::AcceptTimeResponse, HandlerError> {
         let core = &self.core;
         migration::require_newest_version(core)?;
+        let is_operator = caller.operator_name().is_some();
+        if !is_operator {
+            require_permission(core, &caller, Operation::AcceptTime).await?;
+        }
         let before = core.cluster.time.read();
         let checked_at = std::time::Instant::now();
         let median = before.median.ok_or_else(errors::no_quorum)?;
@@ -32,7 +36,7 @@ impl ClusterService {
             let problem = format!("is not the date of the nodes' clocks: {}", leap_advice(median));
             return Err(errors::invalid_argument("date", &problem).into());
         }
-        if caller.operator_name().is_some() {
+        if is_operator {
             core.seal.ceremony.record_with_caller(core, &caller, Operation::AcceptTime, &[]).await;
         } else {
             commit(core, &caller, RequestEffect::Change, |ctx, by, _| model::accept_time(ctx, by))

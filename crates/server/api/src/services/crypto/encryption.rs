@@ -9,8 +9,8 @@ use strongroom_model::{
 use strongroom_node::commit::caller::UnverifiedCaller;
 use strongroom_server_common::transit::OpenEarlierKeys;
 use strongroom_wire::v1;
-use zeroize::Zeroize as _;
 use tonic::{Extensions, Status};
+use zeroize::Zeroize as _;
 
 use super::{CryptoService, enum_to_wire, expose_in_response, item_error, run_key_operation};
 use crate::services::{

@@ -45,6 +45,7 @@ impl KeysService {
         let mut pending = schedule().await;
         if let Err(refusal) = &pending
             && errors::decided_reason(refusal) == Reason::KeyStateInvalid
+            && !caller.is_rehearsal()
             && regions::forget_deleted_replicas(core, &request.key_id).await
         {
             pending = schedule().await;

@@ -93,7 +93,7 @@ impl PoliciesService {
 /// Converts a change that needs another administrator's approval to the gRPC message.
 fn pending_change_message(
     core: &strongroom_node::core::NodeCore,
-    PendingChangeView { id, change, mut steps }: PendingChangeView,
+    PendingChangeView { id, mut change, mut steps }: PendingChangeView,
 ) -> v1::PendingChange {
     let part = |(name, value)| v1::ChangePart { name, value };
     let mut remaining = steps.iter().skip(change.steps_done as usize);
@@ -101,6 +101,10 @@ fn pending_change_message(
     if change.operation != Operation::RequestPlan {
         // The one step of another change has only its request, which nobody is shown.
         steps.clear();
+    } else {
+        // A program that knows plans shows their steps instead of their parts.
+        let warning = "this program can't show the steps of a plan: upgrade it before you approve";
+        change.parts.insert(0, ("warning".to_owned(), warning.to_owned()));
     }
     let step_message = |step: PendingStep| v1::PendingStep {
         operation: step.operation.name().to_owned(),

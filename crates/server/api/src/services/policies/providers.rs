@@ -46,6 +46,10 @@ impl PoliciesService {
         if ProviderKeySet::has_secret(keys.as_bytes()) {
             return Err(errors::invalid_argument("keys", "must have public keys only").into());
         }
+        // The approver and every reader of the provider would see it.
+        if ca.contains("PRIVATE KEY") {
+            return Err(errors::invalid_argument("ca", "must have no private key").into());
+        }
         if !keys.is_empty() {
             ProviderKeySet::parse(keys.as_bytes()).map_err(|_| {
                 errors::invalid_argument("keys", "must be a JSON Web Key Set with a public key")

@@ -56,7 +56,10 @@ async fn the_first_apply_takes_one_approval_and_two_runs() {
         &format!("approval complete {change} --token-out shop"),
         "--token-file shop whoami",
     ]);
-    site.write("file.toml", "owner = 'platform'\n[keys.orders]");
+    // But not before its successor exists.
+    site.write("file.toml", "owner = 'platform'\n[keys.orders]\n[users.successor]");
+    site.ask_once("apply file.toml --prune").await;
+    site.run_all(&["--token-file shop whoami"]);
     site.ask_once("apply file.toml --prune").await;
     assert!(!site.command("--token-file shop whoami").0);
     site.run_all(&["user show shop", "apply file.toml --prune"]);
@@ -131,21 +134,27 @@ async fn a_plan_with_a_secret_is_finished_only_by_its_author_with_the_same_secre
     let site = Site::on(builder.serving().await.unwrap());
     site.require_second_person().await;
     let archive = format!("destination = 's3://bucket/kms'\nendpoint = '{}'", store.endpoint());
-    site.write("file.toml", format!("[cluster.audit_archive]\n{archive}\nallow_http = true\n[keys.orders]"));
+    site.write(
+        "file.toml",
+        format!("[cluster.audit_archive]\n{archive}\nallow_http = true\n[keys.orders]"),
+    );
     let shell = site.shell().with_env(FakeObjectStore::CREDENTIAL_VARIABLES);
     shell.expect_output("apply file.toml", 1, "3 of 3 changes wait");
     assert_eq!(store.requests(), 0);
     let [change] = site.approve_all().await.try_into().unwrap();
     shell.expect_output(&format!("approval complete {change}"), 1, "does not keep all");
 
-    let step = |request: Value| json!({ "change_id": change, "step_number": 1, "request": request });
+    let step =
+        |request: Value| json!({ "change_id": change, "step_number": 1, "request": request });
     let complete = async |request| site.root.call("Policies/CompleteChange", step(request)).await;
     refused(complete(Value::Null).await, "INVALID_ARGUMENT", "secret");
     // An empty request would turn the archive off.
     refused(complete(json!("")).await, "NOT_IN_PLAN", "");
     let other_secret = site.shell().with_env(FakeObjectStore::CREDENTIAL_VARIABLES);
     let other_secret = other_secret.with_env([("AWS_SECRET_ACCESS_KEY", "another")]);
-    assert!(!other_secret.expect_output("apply file.toml", 1, "APPROVAL_REQUIRED").contains(&change));
+    assert!(
+        !other_secret.expect_output("apply file.toml", 1, "APPROVAL_REQUIRED").contains(&change)
+    );
 
     shell.expect_output("apply file.toml", 0, "Changes made: 3");
     assert_ne!(store.requests(), 0);
