@@ -133,10 +133,11 @@ async fn a_plan_with_a_secret_is_finished_only_by_its_author_with_the_same_secre
     let builder = Cluster::builder("plans-secret").nodes(1).set("audit", "allow_http", true);
     let site = Site::on(builder.serving().await.unwrap());
     site.require_second_person().await;
-    let archive = format!("destination = 's3://bucket/kms'\nendpoint = '{}'", store.endpoint());
+    let archive =
+        format!("destination = 's3://bucket/kms'\nstore.endpoint = '{}'", store.endpoint());
     site.write(
         "file.toml",
-        format!("[cluster.audit_archive]\n{archive}\nallow_http = true\n[keys.orders]"),
+        format!("[cluster.audit_archive]\n{archive}\nstore.allow_http = true\n[keys.orders]"),
     );
     let shell = site.shell().with_env(FakeObjectStore::CREDENTIAL_VARIABLES);
     shell.expect_output("apply file.toml", 1, "3 of 3 changes wait");
