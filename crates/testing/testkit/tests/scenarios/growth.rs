@@ -111,7 +111,10 @@ mod long_time {
             shell.expect_output("token create --user job --role user --duration 1h", 0, "");
             let before = files_under(&place).unwrap();
             clock.set(step * STEP_SECONDS).unwrap();
-            cluster.accept_time().await.unwrap();
+            // Only the command line shares the node's clock, and so accepts its renewed certificate.
+            let today = Timestamp::from_second(Timestamp::now().as_second() + step * STEP_SECONDS);
+            let accept = format!("cluster accept-time {}", today.unwrap().strftime("%F"));
+            shell.expect_output(&accept, 0, "follows");
             let backed_up =
                 wait::until("a backup is made, and the certificate lasts", PATIENCE, || async {
                     ensure!(

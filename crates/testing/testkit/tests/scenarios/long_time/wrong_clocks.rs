@@ -290,16 +290,16 @@ async fn auto_unseal_believes_a_week_at_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_believed_leap_of_weeks_does_not_stop_the_cluster_once_it_is_corrected() {
     let site = ClockedSite::new("weeks-ahead", 3).await;
-    site.restart_with_clocks(2, 20 * DAY).await;
+    site.restart_with_clocks(3, 20 * DAY).await;
     site.unseal_without_confirming(site.cluster.nodes()).await;
     for seconds in [20 * DAY, 0] {
-        site.set_clocks(2, seconds);
+        site.set_clocks(3, seconds);
         for node in site.cluster.nodes() {
             let serves = || async { Ok(site.use_key(node, &site.tenant.user).await?) };
             wait::until("every node serves", RECOVERY, serves).await.unwrap();
         }
     }
-    site.restart_with_clocks(2, 0).await;
+    site.restart_with_clocks(3, 0).await;
     site.cluster.unseal_all().await.unwrap();
     site.assert_works_nowhere(&site.lasting_token, "corrected").await;
     site.cluster.finish().await.unwrap();
