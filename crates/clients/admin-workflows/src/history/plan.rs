@@ -280,6 +280,8 @@ impl PropertyChangeRun<'_> {
                 UndoStage::OpenKeys
             }
             Some(P::State) => UndoStage::CloseKeys,
+            // The options of continuous backup can only be given to a schedule that exists.
+            Some(P::BackupSchedule) if self.first.before.is_some() => UndoStage::CreateObjects,
             // A key policy that came after a change of state may forbid undoing that change.
             Some(P::KeyPolicy)
                 if all.iter().any(|other| {

@@ -50,11 +50,9 @@ async fn respond(stage: &Stage, theft: &Theft<'_>, before: &BTreeSet<String>) ->
             let said = site.try_script(&site.tenant.administrator, command).stderr;
             let said = String::from_utf8_lossy(&said);
             println!("{command}: {said}");
-            assert!(
-                !said.contains("--help'")
-                    && !said.contains("INVALID_ARGUMENT")
-                    && !said.contains("sh: ")
-            );
+            // Open changes have no order, so the options of a schedule can come before the schedule.
+            let is_malformed = said.contains("INVALID_ARGUMENT") && !said.contains("set one first");
+            assert!(!said.contains("--help'") && !is_malformed && !said.contains("sh: "));
         }
     }
     false
