@@ -27,6 +27,12 @@ fn table_files(node: &Node) -> usize {
     live.filter(|file| file.extension().is_some_and(|it| it == "sst")).count()
 }
 
+/// The full backups in a location, without the copied log and the audit archive.
+fn backups_in(location: &Path) -> Vec<std::path::PathBuf> {
+    let files = files_under(location).unwrap().into_iter();
+    files.filter(|file| file.extension().is_some_and(|extension| extension == "srb")).collect()
+}
+
 /// What is in a folder, and what it takes.
 fn size(folder: &Path) -> (usize, u64) {
     let files = files_under(folder).unwrap();
@@ -109,7 +115,7 @@ mod long_time {
                 node.wait_seal("unsealed").await.unwrap();
             }
             shell.expect_output("token create --user job --role user --duration 1h", 0, "");
-            let before = files_under(&place).unwrap();
+            let before = backups_in(&place);
             clock.set(step * STEP_SECONDS).unwrap();
             // Only the command line shares the node's clock, and so accepts its renewed certificate.
             let today = Timestamp::from_second(Timestamp::now().as_second() + step * STEP_SECONDS);
@@ -118,7 +124,7 @@ mod long_time {
             let backed_up =
                 wait::until("a backup is made, and the certificate lasts", PATIENCE, || async {
                     ensure!(
-                        files_under(&place)?.iter().any(|it| !before.contains(it)),
+                        backups_in(&place).iter().any(|it| !before.contains(it)),
                         "in step {step}"
                     );
                     let expires =
@@ -137,7 +143,10 @@ mod long_time {
         }
         let tidy = wait::until("tokens and backups are deleted", PATIENCE, || async {
             let tokens = shell.run_json(&["token", "list"])?.output;
-            ensure!(!tokens.to_string().contains("\"job\"") && size(&place).0 == 5, "{tokens}");
+            ensure!(
+                !tokens.to_string().contains("\"job\"") && backups_in(&place).len() == 5,
+                "{tokens}"
+            );
             Ok(())
         });
         tidy.await.unwrap();
