@@ -62,7 +62,7 @@ def written_by_the_sdk(provider):
 
 
 def read_by_the_sdk(keys, providers):
-    encrypt = ["encrypt", "--format=aws-esdk", *(f"--key-id={key}" for key in keys)]
+    encrypt = ["encrypt", "--format=aws-esdk", "--in=/dev/stdin", *(f"--key-id={key}" for key in keys)]
     for suite, flags, context in [(0x0578, PAIRS, CONTEXT), (0x0478, ["--unsigned"], {})]:
         for text in map(os.urandom, [0, 1, FRAME, 2 * FRAME + 1]):
             message = file(text, *encrypt, *flags)

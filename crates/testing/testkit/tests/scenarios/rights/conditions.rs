@@ -91,8 +91,12 @@ mod long_conditions {
         let failures: Vec<_> = results.iter().flat_map(|result| result.failures.clone()).collect();
         assert!(failures.is_empty(), "{} failures:\n{}", failures.len(), failures.join("\n"));
         let shown: BTreeSet<_> = results.iter().flat_map(|result| result.shown.clone()).collect();
-        let pairs =
-            decided_actions().flat_map(|action| condition_keys().map(move |key| (action, key)));
+        // Stored policies may still name these, but their calls are gone.
+        let removed =
+            [Action::GetStrictPermissions, Action::SetIamPermissions, Action::SetStrictPermissions];
+        let pairs = decided_actions()
+            .filter(|action| !removed.contains(action))
+            .flat_map(|action| condition_keys().map(move |key| (action, key)));
         let wanted: BTreeSet<_> =
             pairs.filter(|(action, key)| action.can_have_condition_key(*key)).collect();
         let missing: Vec<_> = wanted.symmetric_difference(&shown).collect();
