@@ -82,7 +82,7 @@ export const changeCluster = async ({ token }) => {
 
   strongroom(token, "doctor", "accept", "machines", "--reason", "<b>one</b> machine");
   await visit(page, "/console/checklist");
-  await sees(page, "no archive takes old audit events");
+  await sees(page, "so keys are lost with the nodes");
   await sees(page, "<b>one</b> machine");
   await page.context().close();
 };
