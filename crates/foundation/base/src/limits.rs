@@ -345,9 +345,8 @@ pub const TERMS_AHEAD_MAX: u64 = 1 << 28;
 /// The disk space that must remain free when a snapshot is received. The Raft log keeps growing
 /// meanwhile, and its write-ahead logs take this much.
 pub const SNAPSHOT_HEADROOM_BYTES: u64 = 64 * 1024 * 1024;
-/// How far a Raft log entry's timestamp may be ahead of the wall clock of a node that accepts it:
-/// one day. Members' clocks normally differ by seconds. A node whose clock is a day behind accepts
-/// nothing until it is corrected.
+/// How far a Raft log entry's timestamp may be ahead of the latest time that the accepting node finds
+/// plausible: one day. That is its own clock, or a later time that it has believed (ADR 0028).
 pub const STAMP_AHEAD_MS_MAX: u64 = 24 * 60 * 60 * 1000;
 /// Maximum number of members of a cluster.
 pub const MEMBERS_MAX: usize = 9;

@@ -65,6 +65,7 @@ pub async fn committed_voters(cluster: &ClusterParts, deadline: Instant) -> Opti
         if Instant::now() + COMMIT_POLL_INTERVAL >= deadline {
             return None;
         }
+        // Changes of members are rare and short, so polling is simpler than watching Raft.
         tokio::time::sleep(COMMIT_POLL_INTERVAL).await;
     }
     Some(voters(cluster))

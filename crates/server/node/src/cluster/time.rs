@@ -1,7 +1,8 @@
 //! The time by the members' clocks, as far as this node believes it (ADR 0028).
 //!
 //! Cluster time follows this time ([`super::clock`]), and so do the dates of new things. Nothing
-//! that is stored depends on this node's own clock, except in the seal protocol.
+//! that is stored depends on this node's own clock, except in the seal protocol and in the
+//! `node_time` of an audit leaf.
 
 pub mod acceptance;
 mod leaps;

@@ -380,6 +380,7 @@ async fn wait_until_able_to_decide(
         if Instant::now() >= caller.deadline().0 {
             return Err(errors::no_quorum());
         }
+        // The median is computed on demand from the reports, so there is no signal to wait for.
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
     Ok(())

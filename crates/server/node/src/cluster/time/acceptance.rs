@@ -43,6 +43,7 @@ pub async fn confirm_for_cluster(core: &NodeCore, time: UnixMillis, deadline: In
         if point.stamp.min(committed).plus_ms(NOISE_MS) >= time {
             return true;
         }
+        // The leader learns of the confirmation by its next poll, and nothing announces that here.
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     false

@@ -348,7 +348,7 @@ async fn a_backup_that_is_a_year_old_revives_no_token() {
     site.folder.close().unwrap();
 }
 
-/// Such a certificate was what one wrong clock left behind in earlier releases.
+/// The certificate comes from a machine whose clock is a month ahead.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_certificate_that_is_not_valid_yet_is_reported_and_renewed() {
     let site = ClockedSite::new("early-certificate", 1).await;
