@@ -209,7 +209,9 @@ async fn everything_works(store: &Store) -> Site {
 }
 
 /// Records more events than the nodes keep. Such events are archived at once.
-async fn overflow(shell: &CliRunner<'_>, caller: &Caller) {
+async fn overflow(shell: &CliRunner<'_>, administrator: &Caller) {
+    let user = administrator.create_token("busy", strongroom_wire::v1::Role::User).await.unwrap();
+    let caller = administrator.clone().with_token(&user.token);
     shell.expect_output("audit retention set --max-size 1MiB", 0, "");
     let request = strongroom_wire::v1::GenerateRandomRequest { number_of_bytes: 1 };
     for _ in 0..100 {
