@@ -40,7 +40,8 @@ pub fn has_two_approvers(
             continue;
         }
         for provider in found.trust.document.providers() {
-            if find_identity_provider(ctx, provider)?.is_some() {
+            // Nobody can sign in through a provider that a recovery has turned off.
+            if find_identity_provider(ctx, provider)?.is_some_and(|found| !found.unconfirmed) {
                 return Ok(Some(true));
             }
         }
