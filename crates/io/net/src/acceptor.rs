@@ -379,7 +379,10 @@ pub(crate) async fn perform_handshake(
     remote: SocketAddr,
     open: OpenConnectionGuard,
 ) -> Result<TlsConnection, HandshakeError> {
-    let mut config = credentials.server_config(listener).as_ref().clone();
+    let begun = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), tcp).await?;
+    handshake.offer = Some(ClientOffer::from_client_hello(&begun.client_hello()));
+    let mut config =
+        credentials.server_configs(listener).for_client(&begun.client_hello()).as_ref().clone();
     let sessions = HandshakeSessions::new(Arc::clone(&credentials.sessions));
     if handshake.may_resume {
         config.session_storage = Arc::<HandshakeSessions>::clone(&sessions);
@@ -388,8 +391,7 @@ pub(crate) async fn perform_handshake(
     if let Some(certificate) = &handshake.certificate {
         certificate.present_in(&mut config);
     }
-    let begun = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), tcp).await?;
-    handshake.offer = Some(ClientOffer::from_client_hello(&begun.client_hello()));
+    
     let stream = begun.into_stream(Arc::new(config)).await?;
     let session = stream.get_ref().1;
     sessions.finish(session.peer_certificates().is_some());

@@ -28,7 +28,7 @@ use strongroom_files::{
 use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
 
-use crate::{acceptor::ListenerKind, handshake, roots::TrustedCas, verify};
+use crate::{key_exchange::ServerConfigs, acceptor::ListenerKind, handshake, roots::TrustedCas, verify};
 
 /// Maximum size of a certificate or key file. Hundreds of CA certificates fit.
 pub(crate) const PEM_FILE_BYTES_MAX: usize = 1024 * 1024;
@@ -144,8 +144,8 @@ pub struct TlsCredentials {
     ca_ids: Vec<CertificateId>,
     /// Cancelled when one of the CAs is no longer trusted.
     trust: CancellationToken,
-    peer_listener_config: Arc<ServerConfig>,
-    client_listener_config: Arc<ServerConfig>,
+    peer_listener_config: ServerConfigs,
+    client_listener_config: ServerConfigs,
     /// The cache of resumable TLS sessions. Sessions don't outlive the credentials under which they
     /// began.
     pub(crate) sessions: Arc<ServerSessionMemoryCache>,
@@ -189,8 +189,9 @@ impl TlsCredentials {
             }
         })?;
         let config = |listener| {
-            handshake::server_config(listener, &key, &roots, identity.cluster)
-                .map(Arc::new)
+            ServerConfigs::new(|provider| {
+                handshake::server_config(provider, listener, &key, &roots, identity.cluster)
+            })
                 .map_err(|source| CertificateLoadError::Config { source })
         };
         Ok(Self {
@@ -294,11 +295,11 @@ impl TlsCredentials {
     /// connections nor closes them when a certificate expires.
     #[must_use]
     pub fn dangerous_server_config(&self, listener: ListenerKind) -> Arc<ServerConfig> {
-        Arc::clone(self.server_config(listener))
+        Arc::clone(self.server_configs(listener).usual())
     }
 
-    /// Returns the rustls configuration for accepting connections from peers, or from clients.
-    pub(crate) fn server_config(&self, listener: ListenerKind) -> &Arc<ServerConfig> {
+    /// Returns the rustls configurations for accepting connections from peers, or from clients.
+    pub(crate) fn server_configs(&self, listener: ListenerKind) -> &ServerConfigs {
         match listener {
             ListenerKind::Peer => &self.peer_listener_config,
             ListenerKind::Client => &self.client_listener_config,

@@ -156,6 +156,7 @@ pub(crate) fn crypto_provider() -> &'static Arc<CryptoProvider> {
 /// Peers must use TLS 1.3. Clients may use TLS 1.2, whose cipher suites in this provider are all
 /// ECDHE with AEAD.
 pub(crate) fn server_config(
+    provider: Arc<CryptoProvider>,
     listener: ListenerKind,
     key: &Arc<CertifiedKey>,
     roots: &Arc<TrustedCas>,
@@ -166,7 +167,7 @@ pub(crate) fn server_config(
         ListenerKind::Client => &[&TLS13, &TLS12],
     };
     let verifier = ClusterClientVerifier::new(roots, cluster, listener)?;
-    let mut config = ServerConfig::builder_with_provider(Arc::clone(crypto_provider()))
+    let mut config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(versions)?
         .with_client_cert_verifier(Arc::new(verifier))
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(key))));

@@ -37,6 +37,7 @@ mod drain;
 mod gather;
 mod handshake;
 mod issue;
+mod key_exchange;
 mod listen;
 mod offer;
 mod request_slots;

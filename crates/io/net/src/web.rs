@@ -8,21 +8,19 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use rustls::{ServerConfig, crypto::aws_lc_rs::default_provider, sign::SingleCertAndKey};
+use rustls::{ServerConfig, server::Acceptor, sign::SingleCertAndKey};
 use strongroom_cert_identity::ChainExpiry;
 use tokio::net::TcpStream;
-use tokio_rustls::{TlsAcceptor, server::TlsStream};
+use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};
 
-use crate::credentials::{
-    CertificateLoadError, TlsPaths, certified_key, read_certificates, read_key,
-};
+use crate::{credentials::{CertificateLoadError, TlsPaths, certified_key, read_certificates, read_key}, key_exchange::ServerConfigs};
 
 /// A reloadable certificate and key for an ordinary HTTPS server that speaks HTTP/1.1.
 pub struct WebCertificate {
     /// The HTTPS server's certificate and key files, which a reload reads again.
     paths: TlsPaths,
     /// The rustls configuration with the certificate that new connections get.
-    current: ArcSwap<ServerConfig>,
+    current: ArcSwap<ServerConfigs>,
     /// The earliest expiry in the current certificate chain.
     expiry: ArcSwap<Option<ChainExpiry>>,
 }
@@ -56,12 +54,14 @@ impl WebCertificate {
 
     /// Makes `config` present this certificate.
     pub(crate) fn present_in(&self, config: &mut ServerConfig) {
-        config.cert_resolver = Arc::clone(&self.current.load().cert_resolver);
+        config.cert_resolver = Arc::clone(&self.current.load().usual().cert_resolver);
     }
 
     /// Performs the server side of a TLS handshake. The caller must set a time limit.
     pub async fn accept(&self, tcp: TcpStream) -> io::Result<TlsStream<TcpStream>> {
-        TlsAcceptor::from(self.current.load_full()).accept(tcp).await
+        let begun = LazyConfigAcceptor::new(Acceptor::default(), tcp).await?;
+        let config = Arc::clone(self.current.load().for_client(&begun.client_hello()));
+        begun.into_stream(config).await
     }
 }
 
@@ -69,14 +69,17 @@ impl WebCertificate {
 /// certificates, and finds the chain's expiry.
 fn load_https_config(
     paths: &TlsPaths,
-) -> Result<(ServerConfig, Option<ChainExpiry>), CertificateLoadError> {
+) -> Result<(ServerConfigs, Option<ChainExpiry>), CertificateLoadError> {
     let key = certified_key(read_certificates(&paths.cert)?, &*read_key(&paths.key)?, paths)?;
     let expiry = ChainExpiry::of_chain(&key.cert, &[]);
-    let mut config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
-        .with_safe_default_protocol_versions()
-        .map_err(|source| CertificateLoadError::Config { source })?
-        .with_no_client_auth()
-        .with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
-    config.alpn_protocols = vec![b"http/1.1".to_vec()];
-    Ok((config, expiry))
+    let key = Arc::new(key);
+    let configs = ServerConfigs::new(|provider| {
+        let mut config = ServerConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()?
+            .with_no_client_auth()
+            .with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&key))));
+        config.alpn_protocols = vec![b"http/1.1".to_vec()];
+        Ok(config)
+    });
+    Ok((configs.map_err(|source| CertificateLoadError::Config { source })?, expiry))
 }

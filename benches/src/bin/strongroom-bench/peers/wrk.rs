@@ -47,13 +47,8 @@ async fn rate(prepared: &PreparedRequest, script: &Path) -> anyhow::Result<f64> 
     fs::write(script, lua)?;
 
     let mut wrk = Command::new("wrk");
-    // With P-384, which the nodes prefer to X25519, `wrk` would measure only itself.
-    let config = script.with_extension("cnf");
-    fs::write(
-        &config,
-        "openssl_conf = a\n[a]\nssl_conf = b\n[b]\nsystem_default = c\n[c]\nGroups = X25519\n",
-    )?;
-    wrk.env("OPENSSL_CONF", config);
+    // The client keeps OpenSSL's own defaults, whatever this machine configures.
+    wrk.env("OPENSSL_CONF", "/dev/null");
     wrk.args(["--threads=1", "--duration=3s", "--header=Connection: close"]);
     wrk.arg(format!("--connections={IN_FLIGHT}")).arg("--script").arg(script);
     wrk.arg(format!("https://{}{}", prepared.address, request.uri().path()));

@@ -137,14 +137,19 @@ async fn tls_1_2_is_for_the_client_listener_only() {
     assert!(handshake_at_server(&pki.store(1), ListenerKind::Client, &client).await.is_ok());
 }
 
-/// The library decides this, and the threat model and the benchmarks describe it.
+/// The threat model and the benchmarks describe this.
 #[tokio::test]
-async fn the_strongest_key_exchange_that_a_client_offers_is_used() {
+async fn the_key_exchange_is_the_hybrid_one_or_else_the_first_that_a_client_offers() {
     use rustls::crypto::aws_lc_rs::kx_group::{SECP256R1, SECP384R1, X25519, X25519MLKEM768};
     let store = Pki::new(cluster(1)).store(1);
     for (groups, wanted) in [
         (Client::anonymous().groups, X25519MLKEM768),
-        (vec![X25519, SECP256R1, SECP384R1], SECP384R1),
+        (vec![SECP384R1, X25519, X25519MLKEM768], X25519MLKEM768),
+        (vec![X25519, X25519MLKEM768], X25519MLKEM768),
+        (vec![X25519, SECP256R1, SECP384R1], X25519),
+        (vec![SECP256R1, SECP384R1, X25519], SECP256R1),
+        (vec![SECP384R1, X25519], SECP384R1),
+        (vec![SECP384R1], SECP384R1),
         (vec![X25519], X25519),
         (vec![SECP256R1], SECP256R1),
     ] {
