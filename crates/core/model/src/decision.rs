@@ -379,10 +379,10 @@ impl<'a> DecisionReader<'a> {
         self.alias.as_ref().map(|(_, key)| *key)
     }
 
-    /// Like [`DecisionReader::key_of_alias`], but also forgets the alias. Used for an item of a
-    /// batch, whose audit event names only the item's key.
-    pub(crate) fn take_alias(&mut self) -> Option<KeyId> {
-        self.alias.take().map(|(_, key)| key)
+    /// Returns the most recently resolved alias with its key, and forgets them, so that the audit
+    /// event does not name them as those of the whole request.
+    pub(crate) fn take_alias(&mut self) -> Option<(String, KeyId)> {
+        self.alias.take()
     }
 
     /// Returns the id of the key material with which a key encrypts.

@@ -154,6 +154,11 @@ pub const CLIENT_TOKEN_BYTES_MAX: usize = 128;
 pub const PRINCIPAL_NAME_BYTES_MAX: usize = 64;
 /// Maximum number of items in one batch request, such as `GenerateDataKeys` or `DecryptBatch`.
 pub const BATCH_ITEMS_MAX: usize = 256;
+/// The audit event of a batch has the encryption context of every allowed item if these are no
+/// larger than this together.
+pub const RECORDED_BATCH_CONTEXT_BYTES: usize = 32 * 1024;
+/// What a pair of an encryption context takes in an audit event, in addition to its two texts.
+pub const RECORDED_PAIR_OVERHEAD_BYTES: usize = 10;
 /// Largest page of keys (AWS KMS API, `ListKeys`: `Limit` up to 1,000).
 pub const KEYS_PAGE_MAX: usize = 1000;
 /// Default page size for keys (AWS KMS API, `ListKeys`).

@@ -391,7 +391,7 @@ pub(crate) async fn perform_handshake(
     if let Some(certificate) = &handshake.certificate {
         certificate.present_in(&mut config);
     }
-    
+
     let stream = begun.into_stream(Arc::new(config)).await?;
     let session = stream.get_ref().1;
     sessions.finish(session.peer_certificates().is_some());

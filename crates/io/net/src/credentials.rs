@@ -28,7 +28,9 @@ use strongroom_files::{
 use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
 
-use crate::{key_exchange::ServerConfigs, acceptor::ListenerKind, handshake, roots::TrustedCas, verify};
+use crate::{
+    acceptor::ListenerKind, handshake, key_exchange::ServerConfigs, roots::TrustedCas, verify,
+};
 
 /// Maximum size of a certificate or key file. Hundreds of CA certificates fit.
 pub(crate) const PEM_FILE_BYTES_MAX: usize = 1024 * 1024;
@@ -192,7 +194,7 @@ impl TlsCredentials {
             ServerConfigs::new(|provider| {
                 handshake::server_config(provider, listener, &key, &roots, identity.cluster)
             })
-                .map_err(|source| CertificateLoadError::Config { source })
+            .map_err(|source| CertificateLoadError::Config { source })
         };
         Ok(Self {
             peer_listener_config: config(ListenerKind::Peer)?,

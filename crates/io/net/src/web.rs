@@ -13,7 +13,10 @@ use strongroom_cert_identity::ChainExpiry;
 use tokio::net::TcpStream;
 use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};
 
-use crate::{credentials::{CertificateLoadError, TlsPaths, certified_key, read_certificates, read_key}, key_exchange::ServerConfigs};
+use crate::{
+    credentials::{CertificateLoadError, TlsPaths, certified_key, read_certificates, read_key},
+    key_exchange::ServerConfigs,
+};
 
 /// A reloadable certificate and key for an ordinary HTTPS server that speaks HTTP/1.1.
 pub struct WebCertificate {

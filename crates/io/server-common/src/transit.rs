@@ -18,8 +18,8 @@ const VAULT_TOKEN: HeaderName = HeaderName::from_static("x-vault-token");
 /// The HTTP status that the client gets. Between node and front every response has the status 200.
 const HTTP_STATUS: HeaderName = HeaderName::from_static("strongroom-http-status");
 
-/// A request extension with which an in-process `Decrypt` or `ReEncrypt` also opens ciphertexts of
-/// the keys that its alias pointed to earlier.
+/// A request extension with which an in-process decryption also opens ciphertexts of the
+/// keys that its alias pointed to earlier.
 #[derive(Clone, Copy, Debug)]
 pub struct OpenEarlierKeys;
 

@@ -1,6 +1,7 @@
 //! The adapter for clients of Vault's transit API. It translates each request into gRPC calls with
 //! the caller's own token, so the usual policies, audit events and revocations apply.
 
+mod batch;
 mod crypto;
 mod keys;
 

@@ -190,3 +190,25 @@ fn token_certificate_and_request_add_at_most_a_tenth_to_a_key_operation() {
     let without = bytes(record());
     assert!(without < with && with <= without + without / 10, "{without} bytes became {with}");
 }
+
+#[test]
+fn a_batch_within_the_limit_for_contexts_has_them_all_in_its_event() {
+    let (mut world, root) = World::new();
+    let user = world.token(&root, "app", Role::User, 0);
+    let key = world.key(&root);
+    for count in [8, limits::BATCH_ITEMS_MAX] {
+        let value_bytes =
+            limits::RECORDED_BATCH_CONTEXT_BYTES / count - limits::RECORDED_PAIR_OVERHEAD_BYTES - 1;
+        let items = (0..count).map(|number| {
+            let context = Context::new([("k".into(), format!("{number:0value_bytes$}"))]).unwrap();
+            EncryptRequest::new(key_ref(key), SecretBytes::copy_from(b"x"), context.into()).unwrap()
+        });
+        let request = strongroom_model::EncryptBatchRequest::new(items.collect()).unwrap();
+        let encrypted = world.administer(&user, |ctx, by, entropy| {
+            strongroom_model::encrypt_batch(ctx, by, &request, entropy)
+        });
+        assert!(encrypted.unwrap().items.iter().all(Result::is_ok));
+        let items = world.newest_event().private.unwrap().items;
+        assert_eq!(items.iter().filter(|item| !item.context.is_empty()).count(), count);
+    }
+}

@@ -1,24 +1,16 @@
-//! `encrypt`, `decrypt`, `rewrap` and `datakey`. Each item of a batch is a call of its own.
-
-use std::collections::BTreeSet;
+//! `encrypt`, `decrypt`, `rewrap` and `datakey`.
 
 use data_encoding::BASE64;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::Response;
 use serde_json::{Value, json};
-use strongroom_base::KeyId;
 use strongroom_crypto::BlobHeader;
 use strongroom_node::commit::errors;
 use strongroom_operations::Reason;
-use strongroom_server_common::transit::to_transit_error;
-use strongroom_transit::{Batch, Ciphertext, CryptoInput, CryptoItem, CryptoRequest, TransitError};
+use strongroom_transit::{Ciphertext, CryptoInput, CryptoItem, CryptoRequest};
 use strongroom_wire::v1;
-use tonic::{Code, Status, body::Body};
+use tonic::{Status, body::Body};
 
-use super::{TransitCall, invalid, not_latest_version};
-
-/// How many items of one batch are in progress at a time.
-const CONCURRENT_ITEMS: usize = 32;
+use super::{TransitCall, not_latest_version};
 
 impl TransitCall<'_> {
     pub(super) async fn use_key(
@@ -26,71 +18,16 @@ impl TransitCall<'_> {
         alias: &str,
         request: CryptoRequest,
     ) -> Result<Response<Body>, Status> {
-        let Batch { items, partial_failure_status } = match request {
+        match request {
             CryptoRequest::Single(item) => {
-                return Ok(self.response(200, self.run_item(alias, item).await?, &[]));
+                Ok(self.response(200, self.run_item(alias, item).await?, &[]))
             }
-            CryptoRequest::Batch(batch) => batch,
-        };
-        // Otherwise a batch in which no item is valid would be answered without a token.
-        if items.iter().all(|(_, item)| item.is_err()) {
-            self.who_am_i().await?;
+            CryptoRequest::Batch(batch) => self.run_batch(alias, batch).await,
         }
-        let keys = items.iter().filter_map(|(_, item)| key_of_ciphertext(item.as_ref().ok()?));
-        let has_several_keys = BTreeSet::from_iter(keys).len() > 1;
-        let runs = items
-            .into_iter()
-            .map(|(reference, item)| self.run_in_batch(alias, reference, item, has_several_keys));
-        let results: Vec<Value> =
-            stream::iter(Vec::from_iter(runs)).buffered(CONCURRENT_ITEMS).try_collect().await?;
-        let status = match results.iter().filter(|result| result.get("error").is_some()).count() {
-            0 => 200,
-            failed if failed == results.len() => 400,
-            _ => partial_failure_status,
-        };
-        Ok(self.response(status, json!({ "batch_results": results }), &[]))
     }
 
-    /// Returns the result of an item, or what is wrong with that item. A refusal that is about the
-    /// caller, the cluster or the batch's only key fails the whole batch.
-    async fn run_in_batch(
-        &self,
-        alias: &str,
-        reference: String,
-        item: Result<CryptoItem, TransitError>,
-        has_several_keys: bool,
-    ) -> Result<Value, Status> {
-        // Behind `DENIAL_LIMIT` too, one item's refusal must not fail the allowed ones.
-        let is_about_item = |status: &Status| {
-            let is_about_key = |reason| {
-                matches!(
-                    reason,
-                    Reason::AccessDenied | Reason::KeyDisabled | Reason::KeyStateInvalid
-                )
-            };
-            let reason = errors::decided_reason(status);
-            status.code() == Code::InvalidArgument
-                || (has_several_keys && is_about_key(reason))
-                || matches!(
-                    reason,
-                    Reason::KeyVersionRetired
-                        | Reason::InvalidCiphertext
-                        | Reason::IncorrectKey
-                        | Reason::InvalidArgument
-                )
-        };
-        let mut result = match async { self.run_item(alias, item.map_err(invalid)?).await }.await {
-            Ok(result) => result,
-            Err(status) if is_about_item(&status) => {
-                json!({ "error": to_transit_error(self.operation, &status).message })
-            }
-            Err(status) => return Err(status),
-        };
-        result["reference"] = reference.into();
-        Ok(result)
-    }
-
-    async fn run_item(&self, alias: &str, item: CryptoItem) -> Result<Value, Status> {
+    /// Carries out one item by a call of its own, and returns its result.
+    pub(super) async fn run_item(&self, alias: &str, item: CryptoItem) -> Result<Value, Status> {
         let (key_id, encryption_context) = (alias.to_owned(), item.context.into_iter().collect());
         let (blob, plaintext) = match item.input {
             CryptoInput::Decrypt(ciphertext) => {
@@ -102,7 +39,7 @@ impl TransitCall<'_> {
                     ..<_>::default()
                 };
                 let reply: v1::DecryptResponse = self.call("Crypto/Decrypt", request).await?;
-                return Ok(json!({ "plaintext": BASE64.encode(&reply.plaintext) }));
+                return Ok(decrypted_result(&reply.plaintext));
             }
             CryptoInput::Encrypt(plaintext) => {
                 let request =
@@ -145,25 +82,30 @@ impl TransitCall<'_> {
                 (reply.ciphertext_blob, None)
             }
         };
-        let version = blob_version(&blob).ok_or_else(|| errors::fault("a blob has no header"))?;
-        if item.key_version.is_some_and(|wanted| wanted != version) {
-            return Err(not_latest_version("key_version", version));
-        }
-        let ciphertext = Ciphertext { version, blob }.to_string();
-        let mut result = json!({ "ciphertext": ciphertext, "key_version": version });
-        if let Some(plaintext) = plaintext {
-            result["plaintext"] = BASE64.encode(&plaintext).into();
-        }
-        Ok(result)
+        encrypted_result(blob, plaintext.as_deref(), item.key_version)
     }
 }
 
-/// Returns the key that an item's ciphertext names. After a move of the alias, there are several.
-fn key_of_ciphertext(item: &CryptoItem) -> Option<KeyId> {
-    let (CryptoInput::Decrypt(ciphertext) | CryptoInput::Rewrap(ciphertext)) = &item.input else {
-        return None;
-    };
-    BlobHeader::parse(&ciphertext.blob).ok().map(|header| header.key.key_id)
+pub(super) fn decrypted_result(plaintext: &[u8]) -> Value {
+    json!({ "plaintext": BASE64.encode(plaintext) })
+}
+
+/// Builds the result of an item that made a blob, with the plaintext if that is a data key's.
+pub(super) fn encrypted_result(
+    blob: Vec<u8>,
+    data_key: Option<&[u8]>,
+    wanted_version: Option<u32>,
+) -> Result<Value, Status> {
+    let version = blob_version(&blob).ok_or_else(|| errors::fault("a blob has no header"))?;
+    if wanted_version.is_some_and(|wanted| wanted != version) {
+        return Err(not_latest_version("key_version", version));
+    }
+    let ciphertext = Ciphertext { version, blob }.to_string();
+    let mut result = json!({ "ciphertext": ciphertext, "key_version": version });
+    if let Some(data_key) = data_key {
+        result["plaintext"] = BASE64.encode(data_key).into();
+    }
+    Ok(result)
 }
 
 fn blob_version(blob: &[u8]) -> Option<u32> {

@@ -115,12 +115,21 @@ impl ReceiveRules {
 /// What a body yields next: a frame, an error of its connection, or `None` at its end.
 type NextFrame = Option<Result<Frame<Bytes>, Status>>;
 
+/// The format of a request's body.
+enum BodyFormat {
+    Grpc(RequestScanner),
+    /// JSON or a form, from a client of AWS.
+    Aws,
+    /// JSON, from a client of Vault.
+    Transit,
+}
+
 /// A request body that is checked and counted on its way to the decoder.
 pub(super) struct CheckedRequestBody {
     /// The unchecked HTTP body from which the request's frames are read.
     inner: tonic::body::Body,
-    /// The protobuf scanner, or `None` for a request from an AWS client, which is JSON or a form.
-    scanner: Option<RequestScanner>,
+    /// The format of the body, which decides how it is counted.
+    format: BodyFormat,
     /// Number of bytes received so far.
     received_bytes: usize,
     /// The additional limits that apply to public streams and reserved calls while their requests
@@ -140,23 +149,35 @@ impl CheckedRequestBody {
         accounting: Arc<RequestAccounting>,
     ) -> Self {
         let many = path.starts_with("/grpc.reflection.");
-        let scanner = || {
-            RequestScanner::new(
-                path,
-                if many { ExpectedMessages::Many } else { ExpectedMessages::One },
-            )
+        let format = if path.starts_with("/aws.") {
+            BodyFormat::Aws
+        } else if path.starts_with(TRANSIT_PATH_PREFIX) {
+            BodyFormat::Transit
+        } else {
+            let expected = if many { ExpectedMessages::Many } else { ExpectedMessages::One };
+            BodyFormat::Grpc(RequestScanner::new(path, expected))
         };
-        let is_grpc = !path.starts_with("/aws.") && !path.starts_with(TRANSIT_PATH_PREFIX);
-        let scanner = is_grpc.then(scanner);
-        Self { inner, scanner, received_bytes: 0, rules, accounting }
+        Self { inner, format, received_bytes: 0, rules, accounting }
     }
 
     /// Checks a frame, and counts it against the byte budget.
     fn accept_frame(&mut self, frame: &Frame<Bytes>) -> Result<(), Status> {
         let Some(data) = frame.data_ref() else { return Ok(()) };
         self.received_bytes += data.len();
-        let Some(request_scanner) = &mut self.scanner else {
-            return self.accept_aws_bytes(data.len());
+        let worst_case_bytes = data.len() * limits::AWS_BYTES_PER_BYTE;
+        let request_scanner = match &mut self.format {
+            BodyFormat::Grpc(scanner) => scanner,
+            BodyFormat::Aws => {
+                return self.accept_text(worst_case_bytes, limits::AWS_REQUEST_BYTES_MAX);
+            }
+            // By the worst case, a full batch would not fit into the budget. But it consists of few,
+            // long strings, and each value after the first follows one of these three characters.
+            BodyFormat::Transit => {
+                let values = data.iter().filter(|byte| matches!(byte, b',' | b'[' | b'{')).count();
+                let bytes = 4 * data.len() + values * limits::REQUEST_ITEM_BYTES;
+                let bytes_max = limits::CLIENT_MESSAGE_BYTES_MAX;
+                return self.accept_text(bytes.min(worst_case_bytes), bytes_max);
+            }
         };
         let unfinished = request_scanner.incomplete_bytes();
         let items = request_scanner.feed(data)?;
@@ -179,15 +200,13 @@ impl CheckedRequestBody {
         if fits { Ok(()) } else { Err(errors::overloaded("request bytes")) }
     }
 
-    /// Counts a chunk of a request in AWS's protocol against the memory budget. Fails if the
-    /// request is too large, or the node is overloaded.
-    fn accept_aws_bytes(&mut self, bytes: usize) -> Result<(), Status> {
-        if self.received_bytes > limits::AWS_REQUEST_BYTES_MAX {
-            let most = limits::AWS_REQUEST_BYTES_MAX;
-            let message = format!("a request can have at most {most} bytes");
+    /// Counts what a chunk of JSON or of a form takes once it is parsed against the memory budget.
+    /// Fails if the request is too large, or the node is overloaded.
+    fn accept_text(&mut self, parsed_bytes: usize, bytes_max: usize) -> Result<(), Status> {
+        if self.received_bytes > bytes_max {
+            let message = format!("a request can have at most {bytes_max} bytes");
             return Err(errors::invalid_message(Reason::MessageTooLarge, &message));
         }
-        let parsed_bytes = bytes * limits::AWS_BYTES_PER_BYTE;
         let fits = self.accounting.0.lock().bytes_permit.grow(parsed_bytes, Instant::now());
         if fits { Ok(()) } else { Err(errors::overloaded("request bytes")) }
     }

@@ -1,6 +1,8 @@
 //! The transit API is a thin layer over keys, aliases and tokens. `cargo xtask deploy
 //! transit-clients` has the real clients, and the comparison with OpenBao.
 
+mod batches;
+
 use data_encoding::BASE64;
 use futures::future::try_join_all;
 use serde_json::{Value, json};
@@ -154,6 +156,15 @@ async fn a_name_opens_the_ciphertexts_of_its_earlier_keys() -> anyhow::Result<()
     let results = &body["data"]["batch_results"];
     assert_eq!((status, &results[1]["plaintext"]), (400, &json!("aGk=")), "{body}");
     assert!(results[0]["error"].as_str().unwrap().contains("KEY_DISABLED"), "{body}");
+    let events = evidence::events(&site.administrator(), EventFilter::default()).await?;
+    for (parameter, is_refused) in [("former_alias", true), ("alias_name", false)] {
+        let batches = events.iter().filter(|event| event.operation == "DecryptBatch");
+        let named =
+            Vec::from_iter(batches.filter(|event| event.parameters.contains_key(parameter)));
+        assert_eq!(named.len(), 1, "{parameter}");
+        assert_eq!(named[0].parameters[parameter], "alias/orders");
+        assert_eq!(named[0].items[0].reason == "KEY_DISABLED", is_refused);
+    }
 
     // node-vault repeats the name in each body.
     root.data("transit/keys/orders/rotate", json!({ "name": "orders" })).await?;

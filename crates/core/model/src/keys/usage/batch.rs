@@ -53,23 +53,43 @@ pub(super) fn decide_items<T, R>(
     operation: Operation,
     items: &[T],
     audit_info_of: impl Fn(&T) -> ItemAuditInfo<'_>,
+    item: impl FnMut(&mut DecisionReader<'_>, &T) -> CheckedResource<R>,
+    version: impl Fn(&R) -> KeyVersion,
+) -> Result<DecisionOutcome<BatchResults<R>>, ReadError> {
+    let reader = DecisionReader::for_caller(ctx, caller);
+    let event = EventDraft::by_caller(caller, operation);
+    decide_items_of_event(reader, caller, event, items, audit_info_of, item, version)
+}
+
+/// Like [`decide_items`], for a decision that has already begun to read and to draft its event.
+pub(super) fn decide_items_of_event<T, R>(
+    mut reader: DecisionReader<'_>,
+    caller: &AuthenticatedCaller,
+    event: EventDraft,
+    items: &[T],
+    audit_info_of: impl Fn(&T) -> ItemAuditInfo<'_>,
     mut item: impl FnMut(&mut DecisionReader<'_>, &T) -> CheckedResource<R>,
     version: impl Fn(&R) -> KeyVersion,
 ) -> Result<DecisionOutcome<BatchResults<R>>, ReadError> {
+    let (ctx, operation) = (reader.ctx, event.operation);
     let count = u32::try_from(items.len()).expect("bounded by BATCH_ITEMS_MAX");
-    let event = EventDraft::by_caller(caller, operation).with_item_count(count);
-    let mut reader = DecisionReader::for_caller(ctx, caller);
+    let event = event.with_item_count(count);
     let proof = or_refuse!(reader, event, permit_batch(caller, operation));
     let empty_context = Arc::default();
     let mut results = Vec::with_capacity(items.len());
     let mut drafts = Vec::with_capacity(items.len());
+    // The alias by which all items so far have named their key.
+    let mut common_alias = None;
     for requested in items {
         if ctx.rows.is_abandoned() {
             return Err(ReadError::abandoned(RowTable::Keys));
         }
         reader.forget_secret_reads();
         let result = item(&mut reader, requested)?.map(|(result, _)| result);
-        let named = reader.take_alias();
+        let alias = reader.take_alias();
+        let named = alias.as_ref().map(|(_, key)| *key);
+        common_alias =
+            alias.filter(|alias| drafts.is_empty() || common_alias.as_ref() == Some(alias));
         let audit_info = audit_info_of(requested);
         drafts.push(EventItemDraft {
             version: result.as_ref().ok().map(&version),
@@ -96,6 +116,9 @@ pub(super) fn decide_items<T, R>(
         }
     }
     let mut event = add_refusals_of_items(event.with_batch_items(recorded), &results);
+    if let Some((alias, key)) = common_alias {
+        event = event.through_alias(&alias, key);
+    }
     if !left_out.is_empty() {
         event = event.parameter("counted_items", &left_out.len().to_string());
     }

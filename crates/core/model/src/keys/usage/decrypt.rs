@@ -235,10 +235,16 @@ pub fn decrypt_batch(
 ) -> Result<DecisionOutcome<BatchResults<DecryptionResult>>, ReadError> {
     const OPERATION: Operation = Operation::DecryptBatch;
     let key_of = |item: &DecryptRequest| item.key_id(ctx.cluster);
-    batch::decide_items(
-        ctx,
+    let mut reader = DecisionReader::for_caller(ctx, caller);
+    let mut event = EventDraft::by_caller(caller, OPERATION);
+    // Only the transit API opens earlier keys, and all items of its batches have one key and name.
+    if let Some(first) = request.items.first() {
+        event = first.add_former_alias(&mut reader, event)?;
+    }
+    batch::decide_items_of_event(
+        reader,
         caller,
-        OPERATION,
+        event,
         &request.items,
         |item| ItemAuditInfo { key: key_of(item), context: Some(&item.context) },
         |reader, item| decrypt_one(reader, caller, OPERATION, item),

@@ -105,7 +105,7 @@ pub fn re_encrypt(
     let source_key = find_decryption_key(&mut reader, caller, access_request, &request.source)?;
     // An RSA source key may be named by an alias, but the audit record names only the destination's
     // alias.
-    let source = request.source.key_id(ctx.cluster).or(reader.take_alias());
+    let source = request.source.key_id(ctx.cluster).or(reader.take_alias().map(|(_, key)| key));
     let destination = request.destination_key.local_key_id(ctx.cluster);
     let mut event = EventDraft::by_caller(caller, OPERATION)
         .key(destination)

@@ -146,11 +146,14 @@ impl CryptoService {
     /// its own result.
     pub(super) async fn decrypt_batch(
         &self,
-        caller: UnverifiedCaller,
+        (caller, extensions): (UnverifiedCaller, Extensions),
         request: v1::DecryptBatchRequest,
     ) -> Result<v1::DecryptBatchResponse, HandlerError> {
         use v1::decrypt_batch_result::Result as ItemResult;
-        let items = parse_batch_items(request.items, parse_decrypt_request)?;
+        let opens_earlier_keys = extensions.get::<OpenEarlierKeys>().is_some();
+        let items = parse_batch_items(request.items, |item| {
+            Ok(parse_decrypt_request(item)?.opening_earlier_keys(opens_earlier_keys))
+        })?;
         let slow = items.iter().any(DecryptRequest::is_slow);
         let validated = DecryptBatchRequest::new(items)?;
         let done = run_key_operation(&self.core, caller, slow, move |ctx, by, _| {
