@@ -1,62 +1,23 @@
-//! Formats audit events as CSV, for spreadsheets.
+//! Writes CSV for spreadsheets. The command line and the console write all their CSV with it.
 
-use jiff::Timestamp;
+pub mod events;
+
 use strongroom_base::text::printable_json;
-use strongroom_operations::Operation;
 
-use crate::{
-    events::{self, SingleOperation},
-    v1::Event,
-};
+/// The text of the last line of an export that failed halfway.
+pub const INCOMPLETE: &str = "INCOMPLETE: an error ended this list early, so rows are missing";
 
-/// The header line. Its byte order mark makes Excel read the file as UTF-8.
-pub const CSV_HEADER: &str = "\u{feff}sequence,time,operation,outcome,reason,principal,principal_id,source_address,key_id,\
-    key_version,request_id,encryption_context,parameters,detail,certificate_name,\
-certificate_id,token_id,request,item,operations\r\n";
-
-/// Formats an event as CSV, including the line ending. A batch gets one line for each item that
-/// matched the search.
+/// Formats the first line. Its byte order mark makes Excel read the file as UTF-8.
 #[must_use]
-pub fn line(event: &Event) -> String {
-    // `ReEncrypt` gets one line, for the new ciphertext, unless only the old one matched the
-    // search.
-    if events::has_operation(event, Operation::ReEncrypt) {
-        return events::single_operations(event)
-            .last()
-            .map(|single| row(event, single))
-            .unwrap_or_default();
-    }
-    events::single_operations(event).map(|single| row(event, single)).collect()
+pub fn header(columns: &[&str]) -> String {
+    format!("\u{feff}{}\r\n", columns.join(","))
 }
 
-/// Formats one operation of an audit event as a CSV line, with the columns of `CSV_HEADER`.
-fn row(event: &Event, single: SingleOperation<'_>) -> String {
-    let json = |map| serde_json::json!(map).to_string();
-    let time = Timestamp::from_millisecond(event.committed_ms.cast_signed()).unwrap_or_default();
-    let is_item = events::is_batch(event);
-    let fields: [&str; _] = [
-        &event.sequence.to_string(),
-        &time.strftime("%Y-%m-%dT%H:%M:%SZ").to_string(),
-        single.operation,
-        single.outcome(),
-        single.reason,
-        &event.principal_name,
-        &event.principal_id,
-        &event.source_address,
-        single.key_id,
-        &single.key_version.to_string(),
-        &event.request_id,
-        &if single.is_context_known { json(single.context) } else { "null".to_owned() },
-        &json(&event.parameters),
-        &json(&event.detail),
-        &event.certificate_name,
-        &event.certificate_id,
-        &event.token_id,
-        if is_item { "" } else { &event.request },
-        &single.item.map(|item| item.to_string()).unwrap_or_default(),
-        &single.count.to_string(),
-    ];
-    fields.map(field).join(",") + "\r\n"
+/// Formats one row, including the line ending.
+#[must_use]
+pub fn line(fields: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+    let fields: Vec<_> = fields.into_iter().map(|text| field(text.as_ref())).collect();
+    fields.join(",") + "\r\n"
 }
 
 /// Quotes a field according to RFC 4180. A leading apostrophe keeps a spreadsheet from running a
@@ -64,7 +25,7 @@ fn row(event: &Event, single: SingleOperation<'_>) -> String {
 fn field(text: &str) -> String {
     let is_formula = text.trim_start().starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
     let guard = if is_formula || text.starts_with(['\t', '\r', '\n']) { "'" } else { "" };
-    // Callers' texts are in the fields that hold JSON, where an escape loses nothing.
+    // A character that is unsafe on a terminal is escaped as in JSON, so that nothing is lost.
     format!("\"{guard}{}\"", printable_json(text).replace('"', "\"\""))
 }
 

@@ -1,5 +1,7 @@
 //! Standard output: tables for people, JSON for programs.
 
+pub(crate) mod list;
+
 use std::{
     io::{self, IsTerminal as _, Write as _},
     sync::atomic::{AtomicBool, Ordering},
@@ -93,13 +95,13 @@ impl Output {
     }
 
     /// Creates an empty table with these column titles.
-    pub(crate) fn table<const N: usize>(self, titles: [&str; N]) -> Table {
+    pub(crate) fn table<'a>(self, titles: impl IntoIterator<Item = &'a str>) -> Table {
         let mut table = self.borderless_table();
         let title = |title: &str| {
             let cell = Cell::new(title);
             if self.uses_colours { cell.add_attribute(Attribute::Bold) } else { cell }
         };
-        table.set_header(titles.map(title));
+        table.set_header(titles.into_iter().map(title).collect::<Vec<_>>());
         pad_columns(table)
     }
 

@@ -101,6 +101,32 @@ pub(crate) async fn all_pages<R: PageRequest>(
     with_spinner(session.output, message, list_all(session, request)).await
 }
 
+/// Fetches a list one page at a time, for a command that prints each page before it has the next.
+pub(crate) struct ListPages<'a, R> {
+    session: &'a CommandSession,
+    /// The text of the spinner that is shown if a page takes a while.
+    message: &'static str,
+    /// The request for the next page, or `None` after the last one.
+    next: Option<R>,
+}
+
+impl<'a, R: PageRequest> ListPages<'a, R> {
+    /// Begins with the page that `request` selects.
+    pub(crate) fn new(session: &'a CommandSession, message: &'static str, request: R) -> Self {
+        Self { session, message, next: Some(request) }
+    }
+
+    /// Returns the items of the next page, which may be empty, or `None` after the last page.
+    pub(crate) async fn next_page(&mut self) -> anyhow::Result<Option<Vec<R::Item>>> {
+        let Some(request) = self.next.clone() else { return Ok(None) };
+        let call = self.session.call(request.clone());
+        let page = with_spinner(self.session.output, self.message, call).await?;
+        let mut items = Vec::new();
+        self.next = request.follow(page, &mut items);
+        Ok(Some(items))
+    }
+}
+
 /// Fetches the metadata of a key.
 pub(crate) async fn describe_key(
     session: &CommandSession,

@@ -352,8 +352,8 @@ async fn list_audit_events(args: ListArgs, session: &CommandSession) -> anyhow::
         });
     }
     if args.csv {
-        let lines: String = events.iter().map(csv::line).collect();
-        crate::output::write_all([csv::CSV_HEADER, &lines].concat().as_bytes())?;
+        let lines: String = events.iter().map(csv::events::lines).collect();
+        crate::output::write_all([csv::header(&csv::events::COLUMNS), lines].concat().as_bytes())?;
     } else if output.is_terminal() {
         terminal::print_events_to_terminal(session, &events).await?;
     } else {

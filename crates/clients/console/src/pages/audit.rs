@@ -374,11 +374,11 @@ impl AuditLogPage {
 /// says if some events are missing.
 pub(crate) async fn export(visitor: Visitor, uri: Uri) -> PageResult {
     let (filter, began) = (AuditPageQuery::read(&uri).filter()?, Instant::now());
-    let (mut text, mut page) = (csv::CSV_HEADER.to_owned(), String::new());
+    let (mut text, mut page) = (csv::header(&csv::events::COLUMNS), String::new());
     let mut has_gaps = false;
     loop {
         let found = search(&visitor.api, &filter, &page, CHARTED_EVENTS_MAX).await?;
-        text.extend(found.events.iter().map(csv::line));
+        text.extend(found.events.iter().map(csv::events::lines));
         has_gaps |= found.lacks_events
             || found.unreadable_events > 0
             || !found.lost_histories.is_empty()

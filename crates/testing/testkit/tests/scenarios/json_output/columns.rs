@@ -21,9 +21,8 @@ impl Columns {
     }
 
     pub(super) fn into_items(mut self) -> impl Iterator<Item = Item> {
-        let csv =
-            strongroom_admin_workflows::csv::CSV_HEADER.trim_start_matches('\u{feff}').trim_end();
-        self.0.insert("audit list --csv".to_owned(), csv.split(',').map(str::to_owned).collect());
+        let csv = strongroom_admin_workflows::csv::events::COLUMNS;
+        self.0.insert("audit list --csv".to_owned(), csv.map(str::to_owned).to_vec());
         self.0.into_iter().map(|(table, titles)| {
             let numbered = titles.iter().zip(1..).map(|(title, place)| format!("{place} {title}"));
             numbered.fold(Item::new(table), Item::with)
