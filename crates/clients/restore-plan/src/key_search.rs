@@ -1,8 +1,8 @@
 //! Finds the points of the backups from which single keys are restored.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{cmp::Reverse, collections::{BTreeMap, BTreeSet}};
 
-use anyhow::Context as _;
+use anyhow::anyhow;
 use strongroom_base::KeyId;
 
 use crate::{
@@ -19,6 +19,25 @@ pub struct KeyPresence {
     pub has_all_material: bool,
     /// The sequence number of the last audit event that deleted the key, or some of its material.
     pub deleted_by: Option<u64>,
+    /// The sequence number of the key's last successful event before that deletion, unless it is pruned.
+    pub last_event_before_deletion: Option<u64>,
+}
+
+impl KeyPresence {
+    /// Returns whether the key is the same after this many audit events as just before its deletion.
+    fn is_as_before_deletion(&self, audit_size: u64) -> bool {
+        let events = self.last_event_before_deletion.zip(self.deleted_by);
+        events.is_some_and(|(last, deletion)| last < audit_size && audit_size <= deletion)
+    }
+}
+
+/// What one replay has shown of a key that it lacks, or has only in part.
+struct KeySighting {
+    branch: BackupTimeline,
+    until: Option<RestoreLimit>,
+    /// The number of audit events at the point that the replay reached.
+    audit_size: u64,
+    presence: KeyPresence,
 }
 
 /// A replayer that can look into the state that it has restored.
@@ -39,7 +58,8 @@ pub struct KeySearch<'a, R> {
 
 impl<R: KeyFinder> KeySearch<'_, R> {
     /// Replays to each key's point, and there calls `extract` for it. One replay serves all `missing`
-    /// keys, and the `named` ones that are whole at the selected point.
+    /// keys, and the `named` ones that are whole at the selected point. Keys that were all waiting for
+    /// their deletion at one time share another.
     pub async fn extract_keys<T>(
         &mut self,
         named: &BTreeSet<KeyId>,
@@ -47,32 +67,50 @@ impl<R: KeyFinder> KeySearch<'_, R> {
         extract: impl Fn(&R, KeyId) -> anyhow::Result<T>,
     ) -> anyhow::Result<BTreeMap<KeyId, T>> {
         let mut keys = BTreeMap::new();
+        let Some(first_id) = named.union(missing).next() else { return Ok(keys) };
+        let branch = self.timelines.leading_to(&self.branch, self.until);
+        let branch = branch.ok_or_else(|| not_in_backups(*first_id))?;
+        let replayed = self.replay(&branch, self.until).await?;
         let mut deleted = Vec::new();
-        let first = self.timelines.leading_to(&self.branch, self.until);
-        let replayed = match &first {
-            Some(branch) if named.len() + missing.len() > 0 => {
-                Some(self.replay(branch, self.until).await?)
-            }
-            _ => None,
-        };
-        for id in named.union(missing) {
-            match &replayed {
-                Some(replayed) if !named.contains(id) || self.is_found(*id, replayed)? => {
-                    keys.insert(*id, extract(&self.feeder.replayer, *id)?);
-                }
-                _ => deleted.push(*id),
+        for &id in named.union(missing) {
+            if !named.contains(&id) || self.is_found(id, &replayed)? {
+                keys.insert(id, extract(&self.feeder.replayer, id)?);
+            } else {
+                deleted.push((id, self.sighting(id, branch.clone(), self.until, &replayed)?));
             }
         }
-        replayed
-            .iter()
-            .filter(|_| !keys.is_empty())
-            .for_each(|replayed| self.show_source(replayed));
-        for id in deleted {
-            let replayed = self.replay_to_last_point_with(id).await?;
+        if !keys.is_empty() {
+            self.show_source(&replayed);
+        }
+
+        // The earliest deletion comes first, because only then do all the other keys still exist.
+        deleted.sort_by_key(|(_, sighting)| Reverse(sighting.presence.deleted_by));
+        while let Some((id, sighting)) = deleted.pop() {
+            let replayed = self.replay_to_last_point_with(id, sighting).await?;
             self.show_source(&replayed);
             keys.insert(id, extract(&self.feeder.replayer, id)?);
+            for (other, sighting) in &deleted {
+                if sighting.presence.is_as_before_deletion(replayed.preview.audit_size)
+                    && self.is_found(*other, &replayed)?
+                {
+                    keys.insert(*other, extract(&self.feeder.replayer, *other)?);
+                }
+            }
+            deleted.retain(|(other, _)| !keys.contains_key(other));
         }
         Ok(keys)
+    }
+
+    /// Notes what the last replay has of a key.
+    fn sighting(
+        &self,
+        id: KeyId,
+        branch: BackupTimeline,
+        until: Option<RestoreLimit>,
+        replayed: &ReplayOutcome,
+    ) -> anyhow::Result<KeySighting> {
+        let presence = self.feeder.replayer.find_key(id)?;
+        Ok(KeySighting { branch, until, audit_size: replayed.preview.audit_size, presence })
     }
 
     /// Replays a timeline, and warns of the files that it could not use.
@@ -107,20 +145,17 @@ impl<R: KeyFinder> KeySearch<'_, R> {
         Ok(true)
     }
 
-    /// Replays the backups to the last point at which a key exists with all its material.
-    async fn replay_to_last_point_with(&mut self, id: KeyId) -> anyhow::Result<ReplayOutcome> {
-        let (mut branch, mut until) = (self.branch.clone(), self.until);
+    /// Goes back from `sighting` to the last point at which a key exists with all its material.
+    async fn replay_to_last_point_with(
+        &mut self,
+        id: KeyId,
+        mut sighting: KeySighting,
+    ) -> anyhow::Result<ReplayOutcome> {
         let mut incomplete = None;
         let mut is_before_deletion = false;
-        while let Some(earlier) =
-            self.timelines.leading_to(&branch, until).filter(|_| self.until.is_none())
-        {
-            branch = earlier;
-            let replayed = self.replay(&branch, until).await?;
-            if self.is_found(id, &replayed)? {
-                return Ok(replayed);
-            }
-            let presence = self.feeder.replayer.find_key(id)?;
+        // A point that the user has selected is the only one.
+        while self.until.is_none() {
+            let KeySighting { branch, until, audit_size, presence } = sighting;
             if presence.exists && (incomplete.is_none() || is_before_deletion) {
                 incomplete = Some((branch.clone(), until));
             }
@@ -131,14 +166,18 @@ impl<R: KeyFinder> KeySearch<'_, R> {
             }
             // The deletion's audit event may be pruned. In that case, try each earlier backup.
             let records = presence.deleted_by.or_else(|| {
-                audit_size_of_earlier_backup(&self.timelines, &branch, replayed.preview.audit_size)
-            });
+                audit_size_of_earlier_backup(&self.timelines, &branch, audit_size)
+ });
             let Some(last) = records.and_then(|records| records.checked_sub(1)) else { break };
-            until = Some(RestoreLimit::Event(last));
+            let until = Some(RestoreLimit::Event(last));
+            let Some(branch) = self.timelines.leading_to(&branch, until) else { break };
+            let replayed = self.replay(&branch, until).await?;
+            if self.is_found(id, &replayed)? {
+                return Ok(replayed);
+            }
+            sighting = self.sighting(id, branch, until, &replayed)?;
         }
-        let (branch, until) = incomplete.with_context(|| format!(
-            "{id} is not in these backups. Check the id, or name another backup, --branch or --until"
-        ))?;
+        let (branch, until) = incomplete.ok_or_else(|| not_in_backups(id))?;
         self.feeder
             .observer
             .warn(&format!("no point of these backups has all the material of {id}"));
@@ -150,6 +189,10 @@ impl<R: KeyFinder> KeySearch<'_, R> {
         let (backup, point) = (&replayed.backup, replayed.describe_point());
         self.feeder.observer.show(&format!("Found in {backup}, restored until {point}."));
     }
+}
+
+fn not_in_backups(id: KeyId) -> anyhow::Error {
+    anyhow!("{id} is not in these backups. Check the id, or name another backup, --branch or --until")
 }
 
 /// Returns the number of audit records in the newest backup that has fewer than `records`.

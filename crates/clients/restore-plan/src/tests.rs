@@ -148,3 +148,24 @@ async fn a_deleted_key_comes_from_the_last_point_that_has_it() {
         assert!(result.starts_with(expected), "{files}: {result}");
     }
 }
+
+#[tokio::test]
+async fn deleted_keys_share_a_replay_unless_one_has_changed_since() {
+    let ids = BTreeSet::from([[1; 16], [2; 16]].map(KeyId::from_random));
+    for (files, expected) in [
+        ("main a, main a+KLbXcYd", "aKLb aKLb"),
+        ("main a, main a+KLbYcXd", "aKLb aKLb"),
+        ("main a, main a+KLXRbYd", "aKL aKLXRb"),
+        ("main a, main a+KXLbYd", "aK aKXLb"),
+    ] {
+        let (result, _) = with_files(files, async |mut feeder| {
+            let (timelines, branch) = VerifiedTimelines::choose(&mut feeder, None).await?;
+            let mut search = KeySearch { feeder, timelines, branch, until: None };
+            let state = |replayer: &WordReplayer, _| Ok(replayer.state.clone());
+            let keys = search.extract_keys(&ids, &BTreeSet::new(), state).await?;
+            Ok(Vec::from_iter(keys.into_values()).join(" "))
+        })
+        .await;
+        assert_eq!(result, expected, "{files}");
+    }
+}

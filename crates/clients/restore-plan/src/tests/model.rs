@@ -190,10 +190,18 @@ impl Replayer for WordReplayer {
 }
 
 impl KeyFinder for WordReplayer {
-    fn find_key(&self, _: KeyId) -> anyhow::Result<KeyPresence> {
-        let exists = self.state.contains('K') && !self.state.contains(['X', 'P']);
-        let deleted_by = self.state.find('X').map(|event| event as u64);
-        Ok(KeyPresence { exists, has_all_material: exists, deleted_by })
+    /// The first key is created by `K` and deleted by `X`. The second is created by `L`, rotated by `R`
+    /// and deleted by `Y`.
+    fn find_key(&self, id: KeyId) -> anyhow::Result<KeyPresence> {
+        let (changes, deletion) =
+            if id == KeyId::from_random([2; 16]) { (['L', 'R'], 'Y') } else { (['K'; 2], 'X') };
+        let exists = self.state.contains(changes) && !self.state.contains([deletion, 'P']);
+        Ok(KeyPresence {
+            exists,
+            has_all_material: exists,
+            deleted_by: self.state.find(deletion).map(|event| event as u64),
+            last_event_before_deletion: self.state.rfind(changes).map(|event| event as u64),
+        })
     }
 }
 

@@ -31,6 +31,8 @@ pub struct KeyPresenceInState {
     pub is_complete: bool,
     /// The sequence number of the last audit event that deleted the key, or some of its material.
     pub deleted_by: Option<u64>,
+    /// The sequence number of the key's last successful event before that deletion, unless it is pruned.
+    pub last_event_before_deletion: Option<u64>,
 }
 
 /// The decrypted rows of one key from a backup that shares have unlocked, ready to be sent to a
@@ -88,6 +90,7 @@ pub fn find_key(tables: &impl TablesReader, id: KeyId) -> anyhow::Result<KeyPres
         is_complete &= has(RowTable::KeyMaterials, row)?;
     }
 
+    let (mut deleted_by, mut last_event_before_deletion) = (None, None);
     let all = AuditSequence(0)..AuditSequence(strongroom_state::audit_size(tables)?);
     for sequence in strongroom_state::leaves_by_key(
         tables,
@@ -97,17 +100,20 @@ pub fn find_key(tables: &impl TablesReader, id: KeyId) -> anyhow::Result<KeyPres
         SEARCHED_RECORDS_MAX,
     )? {
         let Some(leaf) = ancestry::successful_leaf(tables, sequence)? else { continue };
-        let deleted = KeyPresenceInState { exists, is_complete, deleted_by: Some(sequence.0) };
+        if deleted_by.is_some() {
+            last_event_before_deletion = Some(sequence.0);
+            break;
+        }
         match leaf.operation {
-            Operation::DeleteKey if !exists => return Ok(deleted),
-            Operation::DeleteImportedKeyMaterial => return Ok(deleted),
+            Operation::DeleteKey if !exists => deleted_by = Some(sequence.0),
+            Operation::DeleteImportedKeyMaterial => deleted_by = Some(sequence.0),
             // Expired material does not count as missing, although an earlier point may have it
             // from before it got its expiry.
             Operation::DeleteExpiredKeyMaterial => is_complete = exists,
             _ => {}
         }
     }
-    Ok(KeyPresenceInState { exists, is_complete, deleted_by: None })
+    Ok(KeyPresenceInState { exists, is_complete, deleted_by, last_event_before_deletion })
 }
 
 /// Finds the row id of a KMIP object. That needs a scan, because the row id begins with the owner,
