@@ -1,6 +1,9 @@
 //! Finds the points of the backups from which single keys are restored.
 
-use std::{cmp::Reverse, collections::{BTreeMap, BTreeSet}};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use anyhow::anyhow;
 use strongroom_base::KeyId;
@@ -165,9 +168,9 @@ impl<R: KeyFinder> KeySearch<'_, R> {
                 self.feeder.observer.show(&line);
             }
             // The deletion's audit event may be pruned. In that case, try each earlier backup.
-            let records = presence.deleted_by.or_else(|| {
-                audit_size_of_earlier_backup(&self.timelines, &branch, audit_size)
- });
+            let records = presence
+                .deleted_by
+                .or_else(|| audit_size_of_earlier_backup(&self.timelines, &branch, audit_size));
             let Some(last) = records.and_then(|records| records.checked_sub(1)) else { break };
             let until = Some(RestoreLimit::Event(last));
             let Some(branch) = self.timelines.leading_to(&branch, until) else { break };
@@ -192,7 +195,9 @@ impl<R: KeyFinder> KeySearch<'_, R> {
 }
 
 fn not_in_backups(id: KeyId) -> anyhow::Error {
-    anyhow!("{id} is not in these backups. Check the id, or name another backup, --branch or --until")
+    anyhow!(
+        "{id} is not in these backups. Check the id, or name another backup, --branch or --until"
+    )
 }
 
 /// Returns the number of audit records in the newest backup that has fewer than `records`.

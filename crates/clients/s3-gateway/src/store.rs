@@ -4,6 +4,7 @@
 mod archive;
 mod class;
 mod directory;
+mod folders;
 mod mark;
 mod paths;
 mod remote;

@@ -1,5 +1,5 @@
 //! The operations on a local directory that `object_store` lacks: locks for conditional writes,
-//! synced deletions, and listing a folder without reading metadata.
+//! synced deletions, and sorted listings.
 
 use std::{
     error::Error,
@@ -20,7 +20,10 @@ use rustix::fs::{Mode, OFlags, open as open_at, statvfs};
 use s3s::{S3Result, crypto::Crc32};
 use tokio::sync::{Mutex, MutexGuard};
 
-use super::{BackingStore, StoreBackend};
+use super::{
+    BackingStore, StoreBackend,
+    folders::{SortedEntries, SortedFolders},
+};
 use crate::{errors, layout};
 
 /// The number of lock files in `locks/`. A path maps to one by its CRC-32, which must be the same
@@ -40,6 +43,7 @@ pub(crate) struct LocalStoreDirectory {
     path: PathBuf,
     /// One mutex for each lock file, so that at most one thread of this process blocks on it.
     lock_queues: [Mutex<()>; LOCK_FILE_COUNT],
+    folders: Arc<SortedFolders>,
 }
 
 /// Creates the directory and its lock files, unless they exist.
@@ -56,6 +60,7 @@ pub(super) fn open_local_store(path: &Path) -> anyhow::Result<BackingStore> {
     let directory = LocalStoreDirectory {
         path: path.to_owned(),
         lock_queues: [const { Mutex::const_new(()) }; _],
+        folders: Arc::new(SortedFolders::new()),
     };
     let backend = StoreBackend::Local(Box::new(directory));
     Ok(BackingStore {
@@ -104,7 +109,7 @@ async fn run_blocking_io<T: Send + 'static>(
 }
 
 /// Converts a file system's "not found" error to `None`.
-fn none_if_not_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+pub(super) fn none_if_not_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         result => result.map(Some),
@@ -113,9 +118,15 @@ fn none_if_not_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
 
 /// Returns `true` if a gateway could have created an entry with this name. Other entries are
 /// skipped, because some can't even be read, such as `lost+found`.
-fn may_be_gateway_entry(name: &str) -> bool {
+pub(super) fn may_be_gateway_entry(name: &str) -> bool {
     let is_allowed = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.');
     !name.starts_with('.') && name.bytes().all(is_allowed)
+}
+
+/// Returns the time that the file system gives a new file without a name.
+fn time_of_new_file(folder: &Path) -> io::Result<SystemTime> {
+    let nameless = open_at(folder, OFlags::TMPFILE | OFlags::WRONLY, Mode::RUSR)?;
+    File::from(nameless).metadata()?.modified()
 }
 
 impl LocalStoreDirectory {
@@ -123,12 +134,10 @@ impl LocalStoreDirectory {
     /// because the disk may be full.
     pub(super) async fn now(&self, dry_run: bool) -> S3Result<SystemTime> {
         let path = self.path.clone();
-        run_blocking_io(move || {
-            match open_at(&path, OFlags::TMPFILE | OFlags::WRONLY, Mode::RUSR) {
-                Ok(nameless) => File::from(nameless).metadata()?.modified(),
-                Err(_) if dry_run => Ok(SystemTime::now()),
-                Err(_) => File::create(path.join("locks/0"))?.metadata()?.modified(),
-            }
+        run_blocking_io(move || match time_of_new_file(&path) {
+            Ok(now) => Ok(now),
+            Err(_) if dry_run => Ok(SystemTime::now()),
+            Err(_) => File::create(path.join("locks/0"))?.metadata()?.modified(),
         })
         .await
     }
@@ -174,30 +183,11 @@ impl LocalStoreDirectory {
         .await
     }
 
-    /// Returns the paths in `folder`, in descending order. The paths of folders end with `/`, like
-    /// `folder` itself.
-    pub(super) async fn entries(&self, folder: String) -> S3Result<Vec<String>> {
-        let path = self.path.join(&folder);
-        run_blocking_io(move || {
-            let mut paths = Vec::new();
-            for entry in none_if_not_found(fs::read_dir(path))?.into_iter().flatten() {
-                let (entry, kind) = entry.and_then(|it| it.file_type().map(|kind| (it, kind)))?;
-                let name = entry.file_name();
-                let Some(name) = name.to_str().filter(|name| may_be_gateway_entry(name)) else {
-                    continue;
-                };
-                // A dangling symlink in place of one of our folders is an error, because it may be
-                // a disk that is not mounted.
-                let may_be_folder = folder.matches('/').count() < 2
-                    || name.bytes().all(|byte| byte.is_ascii_hexdigit());
-                let is_folder = kind.is_dir()
-                    || (kind.is_symlink() && may_be_folder && entry.path().metadata()?.is_dir());
-                paths.push(format!("{folder}{name}{}", if is_folder { "/" } else { "" }));
-            }
-            paths.sort_unstable_by(|one, other| other.cmp(one));
-            Ok(paths)
-        })
-        .await
+    /// Returns the paths in `folder`, which ends with `/`.
+    pub(super) async fn entries(&self, folder: String) -> S3Result<SortedEntries> {
+        let (path, folders) = (self.path.clone(), Arc::clone(&self.folders));
+        run_blocking_io(move || folders.entries(&path, &folder, || time_of_new_file(&path).ok()))
+            .await
     }
 
     /// Returns the temporary files of interrupted writes that were last modified before `before`,

@@ -7,7 +7,7 @@ use futures::{Stream, stream};
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use s3s::S3Result;
 
-use super::{BackingStore, StoreBackend};
+use super::{BackingStore, StoreBackend, folders::SortedEntries};
 use crate::{errors, layout};
 
 /// Iterates in ascending order over the paths of an S3 gateway's files that have a prefix, and can
@@ -19,9 +19,11 @@ pub(crate) struct StorePathCursor<'a> {
     prefix: String,
     /// Only greater paths are returned.
     after: String,
-    /// The paths that are listed but not returned yet, in descending order. For a local directory,
-    /// they include folders that are not read yet.
+    /// The paths of a remote store that are listed but not returned yet, in descending order.
     pending: Vec<String>,
+    /// The folders of a local directory that are being read, outermost first, each with the index of
+    /// its next entry.
+    open_folders: Vec<(SortedEntries, usize)>,
     /// How the next page of a remote store's listing is requested, or that there is none.
     next_page: NextRemotePage,
     /// The entity tags of the last page of a remote store, by path.
@@ -38,12 +40,13 @@ enum NextRemotePage {
 impl<'a> StorePathCursor<'a> {
     pub(super) fn new(store: &'a BackingStore, prefix: String) -> Self {
         let folder = &prefix[..prefix.rfind('/').map_or(0, |at| at + 1)];
-        let pending = store.local_directory().map(|_| folder.to_owned()).into_iter().collect();
+        let first = store.local_directory().map(|_| (SortedEntries::from([folder.to_owned()]), 0));
         Self {
             store,
             prefix,
             after: String::new(),
-            pending,
+            pending: Vec::new(),
+            open_folders: Vec::from_iter(first),
             next_page: NextRemotePage::After,
             tags: HashMap::new(),
         }
@@ -71,11 +74,12 @@ impl<'a> StorePathCursor<'a> {
     /// Skips foreign files.
     pub(crate) async fn next(&mut self) -> S3Result<Option<String>> {
         loop {
-            match (self.pending.pop(), &self.store.backend) {
+            let listed = self.pending.pop().or_else(|| self.next_local_entry());
+            match (listed, &self.store.backend) {
                 (Some(folder), StoreBackend::Local(directory)) if folder.ends_with('/') => {
                     let fits = folder.starts_with(&self.prefix) || self.prefix.starts_with(&folder);
                     if fits && (folder > self.after || self.after.starts_with(&folder)) {
-                        self.pending.extend(directory.entries(folder).await?);
+                        self.open_folders.push((directory.entries(folder).await?, 0));
                     }
                 }
                 (Some(path), _)
@@ -93,6 +97,25 @@ impl<'a> StorePathCursor<'a> {
                 }
                 (None, _) => return Ok(None),
             }
+        }
+    }
+
+    /// Returns the next entry of the open folders that can be a wanted path, or contain one.
+    fn next_local_entry(&mut self) -> Option<String> {
+        let start = std::cmp::max(&self.after, &self.prefix);
+        loop {
+            let (entries, next) = self.open_folders.last_mut()?;
+            // Of the entries up to `start`, only the last can be a folder that reaches beyond it.
+            if entries.get(*next + 1).is_some_and(|entry| entry <= start) {
+                *next = entries.partition_point(|entry| entry <= start) - 1;
+            }
+            let is_in_range =
+                |entry: &&String| **entry < self.prefix || entry.starts_with(&self.prefix);
+            if let Some(entry) = entries.get(*next).filter(is_in_range) {
+                *next += 1;
+                return Some(entry.clone());
+            }
+            self.open_folders.pop();
         }
     }
 

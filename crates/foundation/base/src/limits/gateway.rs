@@ -37,6 +37,9 @@ pub const BUCKET_KEYS_MAX: usize = 4096;
 /// Maximum number of a remote store's objects that are cached so that a listing need not read them
 /// again. They take about 20 MiB.
 pub const LISTED_OBJECTS_MAX: usize = 100_000;
+/// Maximum size of the sorted folders of a directory store that are kept for listings. It holds about
+/// a million names.
+pub const SORTED_FOLDERS_BYTES_MAX: u64 = 128 << 20;
 /// Maximum number of tags on an object, as in Amazon S3.
 pub const OBJECT_TAGS_MAX: usize = 10;
 /// Maximum number of tags on a bucket, as in Amazon S3.

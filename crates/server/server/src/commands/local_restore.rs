@@ -47,8 +47,14 @@ impl LocalRestore for InProcessRestore {
     }
 
     fn find_key(&self, id: KeyId) -> anyhow::Result<KeyPresence> {
-        let KeyPresenceInState { exists, is_complete, deleted_by, last_event_before_deletion } = self.0.find_key(id)?;
-        Ok(KeyPresence { exists, has_all_material: is_complete, deleted_by, last_event_before_deletion })
+        let KeyPresenceInState { exists, is_complete, deleted_by, last_event_before_deletion } =
+            self.0.find_key(id)?;
+        Ok(KeyPresence {
+            exists,
+            has_all_material: is_complete,
+            deleted_by,
+            last_event_before_deletion,
+        })
     }
 
     fn decrypt_key(&self, id: KeyId, shares: &[&str]) -> anyhow::Result<KeyInBackup> {
