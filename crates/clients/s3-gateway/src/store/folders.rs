@@ -49,7 +49,7 @@ pub(super) struct SortedFolders(Mutex<Cache<String, KeptFolder, WeightInBytes>>)
 
 impl SortedFolders {
     pub(super) fn new() -> Self {
-        Self(Mutex::new(Cache::with_weighter(64, SORTED_FOLDERS_BYTES_MAX, WeightInBytes)))
+        Self(Mutex::new(Cache::with_weighter(SORTED_FOLDERS_BYTES_MAX, WeightInBytes)))
     }
 
     /// Returns the present entries of `folder`, which is below `root` and ends with `/`. `now` returns
