@@ -25,6 +25,7 @@ use tokio::runtime::Handle;
 use crate::{
     access::{BucketUrl, ObjectStoreConfigError, ObjectStoreSettings},
     archive::{FILES_MAX, FileChunks, LocationListing},
+    contents::LocationContents,
     error::{StorageLocationError, is_unsupported_feature, response_status},
     head::ListedFile,
     http::SingleServerClient,
@@ -50,6 +51,8 @@ pub(crate) struct BucketLocation {
     client_with_checksums: AmazonS3,
     /// The path in the bucket under which this location's objects are stored.
     prefix: Path,
+    /// The version that reads return, instead of the current one.
+    version: Option<String>,
 }
 
 impl BucketLocation {
@@ -95,12 +98,18 @@ impl BucketLocation {
             )?,
             client_without_checksums: build(builder)?,
             prefix: url.prefix.clone(),
+            version: None,
         })
     }
 
     pub(crate) fn subfolder(&self, folder: &str) -> Self {
         let prefix = self.prefix.parts().chain(Path::from(folder).parts()).collect();
         Self { prefix, ..self.clone() }
+    }
+
+    /// Returns this location with all reads going to one version of an object.
+    pub(crate) fn at_version(&self, version: &str) -> Self {
+        Self { version: Some(version.to_owned()), ..self.clone() }
     }
 
     /// Writes a whole object in one request. Retries without checksum and condition if the object
@@ -211,10 +220,19 @@ impl BucketLocation {
         &self,
         after: &str,
     ) -> Result<Vec<ListedFile>, StorageLocationError> {
-        let credential = self.client_without_checksums.credentials().get_credential().await;
-        let credential =
-            credential.map_err(|error| StorageLocationError::from_object_store("", &error))?;
+        let credential = self.credential().await?;
         self.version_lister.list_deleted(&credential, &self.folder(), after).await
+    }
+
+    /// Lists every version and unfinished upload below the prefix, at any depth.
+    pub(crate) async fn list_everything(&self) -> Result<LocationContents, StorageLocationError> {
+        let credential = self.credential().await?;
+        self.version_lister.list_everything(&credential, &self.folder()).await
+    }
+
+    async fn credential(&self) -> Result<Arc<AwsCredential>, StorageLocationError> {
+        let credential = self.client_without_checksums.credentials().get_credential().await;
+        credential.map_err(|error| StorageLocationError::from_object_store("", &error))
     }
 
     /// Prepares the multipart upload of a backup, and fails if an object with that name exists.
@@ -286,7 +304,8 @@ impl BucketLocation {
         };
         let range = (from > 0 || length.is_some()).then_some(range);
         let path = self.object_path(name)?;
-        let version = self.version_lister.version_behind_marker(path.as_ref());
+        let hidden = || self.version_lister.version_behind_marker(path.as_ref());
+        let version = self.version.clone().or_else(hidden);
         let is_visible = version.is_none();
         let options = GetOptions { range, version, ..GetOptions::default() };
         let object = match self.client_without_checksums.get_opts(&path, options).await {

@@ -1,5 +1,6 @@
 //! Stores backups in a directory, on this machine or on a network share.
 
+mod everything;
 mod marker;
 mod threads;
 
@@ -21,6 +22,7 @@ use self::{
 };
 use crate::{
     archive::{FILES_MAX, FileChunks, LocationListing},
+    contents::LocationContents,
     error::StorageLocationError,
     head::ListedFile,
 };
@@ -136,6 +138,12 @@ impl DirectoryLocation {
             })?
         };
         self.threads.run(move || guard.run(list)).await?
+    }
+
+    /// Lists every file at any depth, also hidden ones.
+    pub(crate) async fn list_everything(&self) -> Result<LocationContents, StorageLocationError> {
+        let (path, guard) = (self.path.clone(), self.guard.clone());
+        self.threads.run(move || guard.run(|| everything::list_recursively(&path))).await?
     }
 
     /// Streams a file's bytes from offset `from`, and at most `length` of them if that is set.

@@ -48,6 +48,9 @@ pub enum StorageLocationError {
     /// The object store denies the request, or does not support it.
     #[error("{0}")]
     Refused(String),
+    /// The object store does not reveal the old versions or unfinished uploads that it may have.
+    #[error("the {what} can't be listed: {cause}")]
+    Unlisted { what: &'static str, cause: String },
     /// The object store failed, or did not respond.
     #[error("{0}")]
     Store(String),

@@ -7,6 +7,7 @@
 //! | [`BucketUrl`], [`ObjectStoreSettings`] | where a bucket is, and the credentials for it |
 //! | [`BackupStreamVerifier`] | verifies every byte of a backup as it streams past |
 //! | [`BackupHead`] | what the beginning of a file says about the backup in it |
+//! | [`LocationContents`] | everything in a location, also hidden files, old versions and unfinished uploads |
 //! | [`SegmentFolder`] | the copied Raft log next to the backups |
 //! | [`AuditLogArchive`] | the archive of an audit log |
 //! | [`CheckedConnector`], [`RetryLimits`] | the checks of an object store's responses and the retries, also for the S3 gateway |
@@ -25,6 +26,7 @@ mod archive;
 mod audit_log;
 mod bucket;
 mod check;
+mod contents;
 mod directory;
 mod error;
 mod head;
@@ -42,6 +44,7 @@ pub use access::{
 pub use archive::{FileChunks, PutBackupError, StorageLocation, UnconfirmedBackup};
 pub use audit_log::{AuditArchiveError, AuditLogArchive, VerifiedAuditArchive};
 pub use check::{BackupStreamVerifier, VerifiedBackup};
+pub use contents::{FileStanding, LocationContents, StoredFile};
 pub use directory::StoreOwner;
 pub use error::{StorageLocationError, response_status};
 pub use head::{BackupHead, ListedFile};

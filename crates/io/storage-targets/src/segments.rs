@@ -163,6 +163,15 @@ impl<'a> SegmentFolder<'a> {
         Ok(list_folder(location, SEGMENTS_FOLDER, "").await?.folders.iter().map(ids).collect())
     }
 
+    /// Returns the timeline (branch) and the segment that a file's path in a backup location names.
+    #[must_use]
+    pub fn parse_path(file: &ListedFile) -> Option<(&str, SegmentFile)> {
+        let below = file.name.strip_prefix(SEGMENTS_FOLDER)?.strip_prefix('/')?;
+        let (folder, name) = below.split_once('/')?;
+        let branch = folder.split_once('_').map_or(first_branch(folder), |(_, branch)| branch);
+        Some((branch, SegmentFile::parse(&ListedFile { name: name.to_owned(), ..*file })?))
+    }
+
     /// Returns a file's path in the backup location.
     #[must_use]
     pub fn path(&self, file: SegmentFile) -> String {

@@ -21,8 +21,8 @@ use object_store::{
     },
 };
 
-pub(crate) use self::listing::reports_no_versions;
-use self::listing::{ListingKind, remove_unparsable_names};
+use self::listing::remove_unparsable_names;
+pub(crate) use self::listing::{ListingKind, reports_no_versions};
 pub use self::retry::{RetryLimits, is_transient_status};
 use crate::error::s3_error_code;
 
@@ -91,7 +91,7 @@ impl CheckedClient {
         let bytes = body.bytes().await?;
         let text = String::from_utf8_lossy(&bytes).into_owned();
         expected.check(&head, &text).map_err(unusable)?;
-        if expected.listing.is_none() {
+        if expected.listing.is_none() || expected.is_own_request {
             return Ok(HttpResponse::from_parts(head, bytes.into()));
         }
         head.headers.remove(CONTENT_LENGTH);
@@ -103,6 +103,9 @@ impl CheckedClient {
 struct ExpectedResponse {
     method: Method,
     listing: Option<ListingKind>,
+    /// Whether this crate built the request, and has put its [`ListingKind`] into the extensions.
+    /// Its parser takes every name, so none is removed from the response.
+    is_own_request: bool,
     /// Whether the request is about a file in S3. The same client also fetches credentials, and for
     /// the other stores `object_store` itself requires the headers of a file.
     is_s3_file: bool,
@@ -111,9 +114,11 @@ struct ExpectedResponse {
 impl ExpectedResponse {
     fn to(request: &HttpRequest) -> Self {
         let query = request.uri().query().unwrap_or_default();
+        let declared = request.extensions().get::<ListingKind>().copied();
         Self {
             method: request.method().clone(),
-            listing: ListingKind::from_query(query),
+            listing: declared.or_else(|| ListingKind::from_query(query)),
+            is_own_request: declared.is_some(),
             // A directory bucket issues credentials at `?session`.
             is_s3_file: request.headers().contains_key("x-amz-content-sha256")
                 && !query.starts_with("session"),

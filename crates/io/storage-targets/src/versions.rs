@@ -3,6 +3,8 @@
 //!
 //! The `object_store` crate can read a version, but lacks `ListObjectVersions`.
 
+mod everything;
+
 use std::{collections::BTreeMap, sync::Mutex};
 
 use http::{Request, StatusCode};
@@ -11,13 +13,13 @@ use object_store::{
     client::{HttpClient, HttpRequestBody},
 };
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use serde::Deserialize;
+use serde::{Deserialize, de::DeserializeOwned};
 
 use crate::{
     ListedFile, StorageLocationError,
     archive::FILES_MAX,
     error::to_user_message,
-    transport::{RetryLimits, is_transient_status, reports_no_versions},
+    transport::{ListingKind, RetryLimits, is_transient_status, reports_no_versions},
 };
 
 /// The characters that must be percent-encoded in a signed query.
@@ -62,6 +64,8 @@ struct ObjectVersion {
     /// hides it.
     is_latest: bool,
     size: u64,
+    #[serde(default)]
+    e_tag: String,
 }
 
 impl ObjectVersionLister {
@@ -101,7 +105,8 @@ impl ObjectVersionLister {
         let mut last_key = String::new();
         // A page has up to 1,000 versions.
         for _ in 0..FILES_MAX / 1_000 {
-            page = self.fetch_next_page(credential, folder, &page).await?;
+            // An object store without versioning has no delete markers.
+            page = self.fetch_next_page(credential, folder, "/", &page).await?.unwrap_or_default();
             let mut found = self.hidden_versions.lock().expect("no holder panics");
             for version in page.version.drain(..) {
                 // If a key's newest version is not the latest, a delete marker hides it.
@@ -125,25 +130,43 @@ impl ObjectVersionLister {
         Err(StorageLocationError::TooMany { max: FILES_MAX })
     }
 
-    /// Requests the page that follows `previous`.
+    /// Requests the page of versions that follows `previous`. Returns `None` if the object store
+    /// has no such listing.
     async fn fetch_next_page(
         &self,
         credential: &AwsCredential,
         folder: &str,
+        delimiter: &str,
         previous: &VersionsPage,
-    ) -> Result<VersionsPage, StorageLocationError> {
-        let mut url = format!("{}?versions=&delimiter=%2F", self.bucket_url);
-        for (name, value) in [
+    ) -> Result<Option<VersionsPage>, StorageLocationError> {
+        let parameters = [
+            ("delimiter", delimiter),
             ("prefix", folder),
             ("key-marker", &previous.next_key_marker),
             ("version-id-marker", &previous.next_version_id_marker),
-        ] {
-            if !value.is_empty() {
-                url += &format!("&{name}={}", utf8_percent_encode(value, RESERVED));
-            }
+        ];
+        let (status, text) =
+            self.send(credential, ListingKind::Versions, "versions=", &parameters).await?;
+        if reports_no_versions(&text) {
+            return Ok(None);
         }
-        let mut request =
-            Request::get(url).body(HttpRequestBody::empty()).map_err(to_location_error)?;
+        parse_response(status, &text).map(Some)
+    }
+
+    /// Sends a request about the bucket, without the empty ones of `parameters`.
+    async fn send(
+        &self,
+        credential: &AwsCredential,
+        kind: ListingKind,
+        query: &str,
+        parameters: &[(&str, &str)],
+    ) -> Result<(StatusCode, String), StorageLocationError> {
+        let mut url = format!("{}?{query}", self.bucket_url);
+        for (name, value) in parameters.iter().filter(|(_, value)| !value.is_empty()) {
+            url += &format!("&{name}={}", utf8_percent_encode(value, RESERVED));
+        }
+        let request = Request::get(url).extension(kind);
+        let mut request = request.body(HttpRequestBody::empty()).map_err(to_location_error)?;
         let signer = AwsAuthorizer::new(credential, "s3", &self.region);
         signer.try_authorize(&mut request, None).map_err(to_location_error)?;
 
@@ -151,19 +174,24 @@ impl ObjectVersionLister {
             self.limits.send(&self.http_client, request).await.map_err(to_location_error)?;
         let status = response.status();
         let body = response.into_body().bytes().await.map_err(to_location_error)?;
-        let text = String::from_utf8_lossy(&body);
-        let message = || to_user_message(&format!("{status}: {text}"));
-        match status {
-            // An object store without versioning has no delete markers.
-            _ if reports_no_versions(&text) => Ok(VersionsPage::default()),
-            StatusCode::OK => quick_xml::de::from_str(&text).map_err(to_location_error),
-            _ if is_transient_status(status) => Err(StorageLocationError::Store(message())),
-            _ => Err(StorageLocationError::Refused(message())),
-        }
+        Ok((status, String::from_utf8_lossy(&body).into_owned()))
     }
 }
 
-/// Converts a failure of a `ListObjectVersions` request into a storage location's error.
+/// Parses a successful response, and turns any other into an error.
+fn parse_response<T: DeserializeOwned>(
+    status: StatusCode,
+    text: &str,
+) -> Result<T, StorageLocationError> {
+    let message = || to_user_message(&format!("{status}: {text}"));
+    match status {
+        StatusCode::OK => quick_xml::de::from_str(text).map_err(to_location_error),
+        _ if is_transient_status(status) => Err(StorageLocationError::Store(message())),
+        _ => Err(StorageLocationError::Refused(message())),
+    }
+}
+
+/// Converts a failure of a request about the bucket into a storage location's error.
 fn to_location_error(error: impl std::error::Error + 'static) -> StorageLocationError {
     StorageLocationError::from_failure(&error)
 }

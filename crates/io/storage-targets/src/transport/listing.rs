@@ -6,11 +6,15 @@ use object_store::path::Path;
 
 /// The kinds of listing that object stores are asked for.
 #[derive(Clone, Copy)]
-pub(super) enum ListingKind {
+pub(crate) enum ListingKind {
     /// `ListObjectsV2` of S3, which Google Cloud Storage has too.
     Objects,
     /// `ListObjectVersions` of S3.
     Versions,
+    /// `ListMultipartUploads` of S3.
+    Uploads,
+    /// `GetBucketVersioning` of S3, whose response is checked like a listing of one page.
+    Versioning,
     /// `List Blobs` of Azure.
     Blobs,
 }
@@ -31,6 +35,8 @@ impl ListingKind {
         match self {
             Self::Objects => is_whole_page(body, "ListBucketResult", "NextContinuationToken"),
             Self::Blobs => is_whole_page(body, "EnumerationResults", "NextMarker"),
+            Self::Uploads => is_whole_page(body, "ListMultipartUploadsResult", "NextKeyMarker"),
+            Self::Versioning => ends_with_root(body, "VersioningConfiguration"),
             Self::Versions => {
                 reports_no_versions(body)
                     || is_whole_page(body, "ListVersionsResult", "NextKeyMarker")
