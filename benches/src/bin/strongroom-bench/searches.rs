@@ -54,7 +54,7 @@ pub(crate) async fn lists(figures: &mut Figures, cluster: &Cluster) -> anyhow::R
     ] {
         let (mut times, mut marker) = (Vec::with_capacity(SEARCHES), String::new());
         for _ in 0..SEARCHES {
-            let request = ListKeysRequest { limit, marker, filter: None, details };
+            let request = ListKeysRequest { limit, marker, details, ..<_>::default() };
             let started = Instant::now();
             let page = administrator.keys().list_keys(request).await.explain("ListKeys")?;
             times.push(started.elapsed());
@@ -144,7 +144,7 @@ async fn search(caller: &Caller, filter: &KeyFilter) -> anyhow::Result<(usize, D
     let started = Instant::now();
     loop {
         let filter = Some(filter.clone());
-        let request = ListKeysRequest { limit: 1000, marker, filter, details: false };
+        let request = ListKeysRequest { limit: 1000, marker, filter, ..<_>::default() };
         let page = caller.keys().list_keys(request).await.explain("ListKeys")?.into_inner();
         found += page.keys.len();
         marker = page.next_marker;

@@ -14,6 +14,7 @@ pub mod effective_access;
 pub mod exposure;
 pub mod grants;
 pub mod history;
+pub mod key_search;
 pub mod key_users;
 pub mod kmip;
 pub mod least_policy;

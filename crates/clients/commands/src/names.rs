@@ -14,9 +14,6 @@ use crate::output::CellTone;
 /// The name for a value from a newer server that this program does not know.
 const UNKNOWN: &str = "UNKNOWN";
 
-/// The highest numeric value of a key state.
-pub(crate) const KEY_STATE_MAX: i32 = KeyState::Unavailable as i32;
-
 /// Returns the AWS KMS name of a key state in the protocol, such as `PendingDeletion`.
 pub(crate) fn key_state_name(value: i32) -> &'static str {
     match KeyState::try_from(value) {

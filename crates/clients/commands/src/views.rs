@@ -259,44 +259,6 @@ impl<'a> From<&'a proto::KeyRotation> for KeyRotationView<'a> {
     }
 }
 
-/// One key in the JSON output of `strongroom key list`.
-#[derive(Serialize)]
-pub(crate) struct KeyListEntryView<'a> {
-    key_id: &'a str,
-    key_arn: &'a str,
-    /// The key's state, spec, description and aliases, if the listing requested them.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    details: Option<KeyListDetailsView<'a>>,
-}
-
-/// The further properties of a key in the JSON output of `strongroom key list --long`.
-#[derive(Serialize)]
-struct KeyListDetailsView<'a> {
-    key_state: &'static str,
-    key_spec: &'static str,
-    key_usage: &'static str,
-    created_ms: u64,
-    description: &'a str,
-    alias_names: &'a [String],
-    /// `CUSTOMER`, or `AWS` for a service-managed key, which only the cluster can manage.
-    key_manager: &'a str,
-}
-
-impl<'a> From<&'a proto::KeyListEntry> for KeyListEntryView<'a> {
-    fn from(key: &'a proto::KeyListEntry) -> Self {
-        let details = key.details.as_ref().map(|details| KeyListDetailsView {
-            key_state: names::key_state_name(details.key_state),
-            key_spec: names::key_spec(details.key_spec),
-            key_usage: names::key_usage(details.key_usage),
-            created_ms: details.created_ms,
-            description: &details.description,
-            alias_names: &details.alias_names,
-            key_manager: &details.key_manager,
-        });
-        Self { key_id: &key.key_id, key_arn: &key.key_arn, details }
-    }
-}
-
 /// An alias of a key, in the JSON output of the command line.
 #[derive(Serialize)]
 pub(crate) struct AliasListEntryView<'a> {

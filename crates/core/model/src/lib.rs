@@ -217,7 +217,10 @@ pub use keys::rotation::{
     list_key_rotations, rotate_key_on_demand,
 };
 pub use keys::schedule::perform_due_tasks;
-pub use keys::search::{KeyFilter, KeyListing, KeySummary, find_matching_key};
+pub use keys::search::{
+    KeyCandidates, KeyFilter, KeyInventory, KeyListing, KeySearch, KeySummary, KeyVerdict,
+    ListedKey, UncheckedCause,
+};
 pub use keys::services::{ServiceName, service_key};
 pub use keys::states::{KeyStateRule, state_after, state_rules};
 pub use keys::tags::{list_resource_tags, tag_resource, untag_resource};

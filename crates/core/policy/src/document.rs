@@ -137,6 +137,33 @@ impl PolicyDocument {
         self.statements_allowing(action).next().is_some()
     }
 
+    /// Whether a `Deny` statement names the action, regardless of its conditions.
+    #[must_use]
+    pub fn can_deny(&self, action: Action) -> bool {
+        let mut denials = self.statements.iter().filter(|stated| stated.effect == Effect::Deny);
+        denials.any(|denial| denial.actions.contains(action))
+    }
+
+    /// Whether one `Allow` statement gives the action on every resource, without a condition. If
+    /// the document names principals, that statement must name all of `account`.
+    #[must_use]
+    pub fn allows_unconditionally(&self, action: Action, account: &str) -> bool {
+        let covers_account = |principal: &PrincipalPattern| match principal {
+            PrincipalPattern::Everyone => true,
+            PrincipalPattern::Account(named) => **named == *account,
+            _ => false,
+        };
+        self.statements_allowing(action).any(|statement| {
+            let covers_resources = statement.resources.as_ref().is_none_or(|resources| {
+                !resources.except && resources.list.iter().any(PolicyPattern::is_any)
+            });
+            let covers_callers = statement.principals.as_ref().is_none_or(|principals| {
+                !principals.except && principals.list.iter().any(covers_account)
+            });
+            statement.conditions.is_empty() && covers_resources && covers_callers
+        })
+    }
+
     /// Whether an `Allow` statement names both the action and the caller. With `by_account`, naming
     /// only the caller's account is enough.
     #[must_use]

@@ -11,6 +11,7 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 use strongroom_admin_workflows::{
     credentials,
+    key_search::UncheckedKeys,
     names::find_principal_unless_deleted,
     plans::Plan,
     teams::{self, parse_team_name},
@@ -26,7 +27,6 @@ use crate::{
     output::CellTone,
     result_files::ResultFiles,
     times::span_seconds,
-    workflows::all_pages,
 };
 
 #[derive(Subcommand)]
@@ -236,18 +236,38 @@ async fn require_unclaimed(
         "{on_path} users, roles, groups or policies are on {path} already: choose another name"
     );
 
+    if adopts_keys { Ok(()) } else { require_no_tagged_keys(session, team).await }
+}
+
+/// Refuses a new team if a key already has its tag.
+async fn require_no_tagged_keys(session: &CommandSession, team: &Team) -> anyhow::Result<()> {
     let name = team.name();
     // Search by words rather than by tag: like policy conditions, and unlike a tag filter, this also
     // matches `Team` for `team`.
     let filter = Some(KeyFilter { text: format!("{}={name}", Team::TAG), ..<_>::default() });
-    let keys = all_pages(session, "listing keys", ListKeysRequest { filter, ..<_>::default() });
-    for KeyListEntry { key_id, .. } in if adopts_keys { Vec::new() } else { keys.await? } {
-        let request = ListResourceTagsRequest { key_id: key_id.clone(), ..<_>::default() };
-        let tags = session.client.list_resource_tags(request).await?.tags;
-        ensure!(
-            !teams::has_tag(team, &tags),
-            "the lead could use and delete the key {key_id}, and others with its tag: see \
-             `strongroom key list team={name}`. If that is meant, add --adopt-keys"
+    let mut request = ListKeysRequest { filter, ..<_>::default() };
+    let mut unchecked = UncheckedKeys::default();
+    loop {
+        let page = session.client.list_keys(request.clone()).await?;
+        unchecked.add(&page.unchecked_keys);
+        for KeyListEntry { key_id, .. } in page.keys {
+            let request = ListResourceTagsRequest { key_id: key_id.clone(), ..<_>::default() };
+            let tags = session.client.list_resource_tags(request).await?.tags;
+            ensure!(
+                !teams::has_tag(team, &tags),
+                "the lead could use and delete the key {key_id}, and others with its tag: see \
+                 `strongroom key list team={name}`. If that is meant, add --adopt-keys"
+            );
+        }
+        request.marker = page.next_marker;
+        if request.marker.is_empty() {
+            break;
+        }
+    }
+    // Refusing would let one key with a narrow policy prevent every new team.
+    if unchecked.count() > 0 {
+        eprintln!(
+            "warning: keys with the tag team={name} will belong to the team, and {unchecked}"
         );
     }
     Ok(())

@@ -29,7 +29,7 @@ use crate::{
     },
     references::KeyReference,
     rows::{
-        ImportedMaterial, Key, KeyImports, KeyOrigin, KeyState, KeyVersionOrigin, MultiRegionState,
+        ImportedMaterial, Key, KeyImports, KeyOrigin, KeyVersionOrigin, MultiRegionState,
         RotationSchedule, RotationType,
         read::{FoundRow, ReadError},
         schedule::days_to_ms,
@@ -369,7 +369,7 @@ pub fn key_rotation_status(
     read_key_if_permitted(ctx, caller, OPERATION, reference, |_, key| {
         // This also succeeds for keys that can't rotate, because Terraform requests it for every
         // key.
-        let rotation = key.rotation.filter(|_| key.state != KeyState::PendingDeletion);
+        let rotation = key.active_rotation();
         Ok(Ok(RotationStatus { arn: ctx.cluster.key_arn(key.id), rotation }))
     })
 }

@@ -1,33 +1,35 @@
-//! Searches for keys by words, alias, tags, state, spec or usage.
+//! Searches for keys by words, alias, tags, state, spec, usage, last use or last rotation.
 //!
 //! Rows are encrypted and ordered by id, so their order can't speed up a filter. Frequent searchers
 //! keep an index of key summaries in memory, which shows which keys *may* match
-//! ([`KeyFilter::may_match`]). The rows themselves then decide ([`find_matching_key`]).
+//! ([`KeyFilter::may_match`]). The rows themselves then decide ([`KeySearch::check`]).
+
+mod listing;
+mod matching;
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use strongroom_audit::Operation;
-use strongroom_base::{KeyId, UnixMillis, limits};
+use strongroom_base::{AccountId, KeyId, limits};
 use strongroom_crypto::{KeySpec, KeyUsage};
-use strongroom_policy as policy;
+use strongroom_policy::{self as policy, Action};
 
+pub use self::{
+    listing::{KeyInventory, KeyListing, ListedKey},
+    matching::{KeyCandidates, KeySearch, KeyVerdict, UncheckedCause},
+};
 use crate::{
     access::{
         AuthenticatedCaller,
-        listing::ListScope,
-        rights::{AccessRequest, AccessTarget, RequestDetail, permit, require_no_denial},
+        rights::{AccessRequest, AccessTarget, RequestDetail, permit},
         teams::team_of_path,
     },
     decision::{DecisionReader, ReadOutcome, or_return},
     decision_context::DecisionContext,
     errors::{FieldProblem, Refusal},
-    keys::words::{SearchWord, TrigramFilter, fold_case},
-    references::{AliasName, alias_row},
-    rows::{
-        Alias, Key, KeyAliases, KeyManager, KeyOrigin, KeyState, KeyTags,
-        read::{ReadError, ReadSet},
-        tables::RowId,
-    },
+    keys::words::{SearchWord, TrigramFilter},
+    references::AliasName,
+    rows::{Key, KeyAliases, KeyPolicy, KeyState, KeyTags},
 };
 
 /// The conditions of a key search, all of which must match. An empty condition matches every key.
@@ -47,9 +49,10 @@ pub struct KeyFilter {
     /// The search words, each of which must occur in an alias, the description or a tag, or at the
     /// start of the key id.
     words: Vec<SearchWord>,
-    /// The alias in the request, which is kept for the access check even after
-    /// [`KeyFilter::resolve_exact_alias`] has resolved it.
-    requested_alias: Option<String>,
+    /// The span before now in which a key must have been neither created nor used.
+    unused_ms: Option<u64>,
+    /// The span before now in which a key must have been neither created nor rotated.
+    unrotated_ms: Option<u64>,
 }
 
 /// Matches one alias or, if `name` ends with `/`, every alias with that prefix.
@@ -93,7 +96,6 @@ impl KeyFilter {
         }
         let beginning = &name[..=name.rfind('/').unwrap_or_default()];
         let bloom_bits = KeyBloomFilter::for_item(&("alias", beginning));
-        self.requested_alias = Some(name.clone());
         self.alias = Some(AliasFilter { name, bloom_bits });
         Ok(self)
     }
@@ -145,21 +147,18 @@ impl KeyFilter {
         Ok(self)
     }
 
-    /// Resolves a filter for one exact alias. Returns that alias's key, if it exists, and a filter
-    /// with the remaining conditions. Returns `None` if the filter has no exact alias, so that all
-    /// keys must be checked.
-    ///
-    /// The alias is not checked again against the key: it may move to another key in between, and
-    /// would then be found in neither.
-    pub fn resolve_exact_alias(
-        &self,
-        ctx: &DecisionContext<'_>,
-    ) -> Result<Option<(Option<KeyId>, Self)>, ReadError> {
-        let name = self.alias.as_ref().filter(|alias| !alias.name.ends_with('/'));
-        let Some(AliasFilter { name, .. }) = name else { return Ok(None) };
-        let alias = ReadSet::default().find::<Alias>(ctx.rows, alias_row(ctx, name))?;
-        let rest = Self { alias: None, ..self.clone() };
-        Ok(Some((alias.map(|alias| alias.key), rest)))
+    /// Also requires that a key was neither created nor used in the last `seconds`, unless that
+    /// is 0.
+    #[must_use]
+    pub fn with_unused_seconds(self, seconds: u64) -> Self {
+        Self { unused_ms: (seconds > 0).then(|| seconds.saturating_mul(1000)), ..self }
+    }
+
+    /// Also requires that a key was neither created nor rotated in the last `seconds`, unless that
+    /// is 0.
+    #[must_use]
+    pub fn with_unrotated_seconds(self, seconds: u64) -> Self {
+        Self { unrotated_ms: (seconds > 0).then(|| seconds.saturating_mul(1000)), ..self }
     }
 
     /// Checks that the caller may list keys with this filter.
@@ -169,9 +168,9 @@ impl KeyFilter {
         caller: &AuthenticatedCaller,
     ) -> ReadOutcome<()> {
         let alias = self
-            .requested_alias
-            .as_deref()
-            .map(|alias| RequestDetail::new(policy::Key::AliasPrefix, alias));
+            .alias
+            .as_ref()
+            .map(|alias| RequestDetail::new(policy::Key::AliasPrefix, alias.name.as_str()));
         let tags = self.tags.iter().flat_map(|tag| {
             tag.values.iter().map(|(value, _)| RequestDetail {
                 key: policy::Key::FilterTag,
@@ -199,6 +198,8 @@ impl KeyFilter {
             && self.alias.is_none()
             && self.tags.is_empty()
             && self.words.is_empty()
+            && self.unused_ms.is_none()
+            && self.unrotated_ms.is_none()
     }
 
     /// Returns whether a key may match, judging by its summary. There can be false positives, but
@@ -355,6 +356,20 @@ impl KeySummary {
             self.bloom_bits.add(KeyBloomFilter::for_item(&("tag", key, value)));
         }
     }
+
+    /// Adds the key's own policy to the summary. If that may hide the key's tags or description
+    /// from a caller in `account`, no search for names rules the key out. Such a caller is told
+    /// that the key was not checked, and that must not depend on the hidden names.
+    pub fn add_policy(&mut self, policy: &KeyPolicy, account: &AccountId) {
+        let document = &policy.document;
+        if !document.allows_unconditionally(Action::ListResourceTags, account.as_str())
+            || document.can_deny(Action::ListResourceTags)
+            || document.can_deny(Action::DescribeKey)
+        {
+            self.bloom_bits = KeyBloomFilter([u32::MAX; 4]);
+            self.trigrams.fill();
+        }
+    }
 }
 
 fn without_alias_prefix(alias: &str) -> &str {
@@ -394,105 +409,6 @@ impl KeyBloomFilter {
     }
 }
 
-/// A key's metadata in a list or search result. Deliberately not `Debug`.
-#[derive(Clone, PartialEq, Eq)]
-pub struct KeyListing {
-    pub id: KeyId,
-    pub state: KeyState,
-    pub spec: KeySpec,
-    pub usage: KeyUsage,
-    /// When the key was created.
-    pub created: UnixMillis,
-    /// Whether this is a customer-managed or a service-managed key.
-    pub manager: KeyManager,
-    /// The description. Empty if a policy denies the caller `DescribeKey`.
-    pub description: String,
-    /// The names of the key's aliases that the caller may list, sorted.
-    pub aliases: Vec<String>,
-    /// Whether the key material was generated or imported.
-    pub origin: KeyOrigin,
-    /// The time from which the key may be deleted, if its deletion is scheduled.
-    pub deletion: Option<UnixMillis>,
-    /// When the key's imported material expires.
-    pub valid_to: Option<UnixMillis>,
-    pub is_multi_region: bool,
-}
-
-/// Returns the key with this id, if it exists and matches `filter`. If a policy denies reading the
-/// key's description, aliases or tags, these are neither shown nor matched.
-pub fn find_matching_key(
-    ctx: &DecisionContext<'_>,
-    caller: &AuthenticatedCaller,
-    id: KeyId,
-    filter: &KeyFilter,
-) -> ReadOutcome<Option<KeyListing>> {
-    or_return!(filter.check_access(ctx, caller)?);
-    let (mut reads, row) = (ReadSet::default(), RowId::key(id));
-    if !filter.tags.is_empty() {
-        let tags = reads.find::<KeyTags>(ctx.rows, row)?;
-        if !tags.is_some_and(|tags| filter.matches_tags(&tags)) {
-            return Ok(Ok(None));
-        }
-    }
-    let key = reads.find::<Key>(ctx.rows, row)?;
-    let fits = |key: &Key| filter.matches_state_spec_and_usage(key.state, key.spec, key.usage);
-    let Some(key) = key.filter(|key| fits(key)) else { return Ok(Ok(None)) };
-    let shows = |operation: Operation, target| {
-        let access_request = operation.into();
-        require_no_denial(
-            &mut DecisionReader::for_caller(ctx, caller),
-            caller,
-            access_request,
-            target,
-        )
-        .map(|it| it.is_ok())
-    };
-    if !filter.tags.is_empty() && !shows(Operation::ListResourceTags, AccessTarget::Key(&key))? {
-        return Ok(Ok(None));
-    }
-    let mut aliases =
-        reads.find::<KeyAliases>(ctx.rows, row)?.as_deref().cloned().unwrap_or_default();
-    if !aliases.0.is_empty() && !shows(Operation::ListAliases, AccessTarget::Account)? {
-        for name in std::mem::take(&mut aliases.0) {
-            if ListScope::new(ctx, caller, Operation::ListAliases, &name)?.is_ok() {
-                aliases.0.insert(name);
-            }
-        }
-    }
-    let is_described =
-        !key.description.is_empty() && shows(Operation::DescribeKey, AccessTarget::Key(&key))?;
-
-    if !filter.words.is_empty() {
-        let mut texts: Vec<_> =
-            aliases.0.iter().map(|name| fold_case(without_alias_prefix(name))).collect();
-        texts.extend(is_described.then(|| fold_case(&key.description)));
-        if let Some(tags) = reads.find::<KeyTags>(ctx.rows, row)?
-            && shows(Operation::ListResourceTags, AccessTarget::Key(&key))?
-        {
-            texts.extend(tags.0.iter().map(|(key, value)| fold_case(&format!("{key}={value}"))));
-        }
-        let id = id.to_string();
-        if !filter.words.iter().all(|word| word.matches(&id, &texts)) {
-            return Ok(Ok(None));
-        }
-    }
-    let listing = filter.matches_aliases(&aliases).then(|| KeyListing {
-        id,
-        state: key.state,
-        spec: key.spec,
-        usage: key.usage,
-        created: key.created,
-        manager: key.manager,
-        description: if is_described { key.description.clone() } else { String::new() },
-        aliases: aliases.0.into_iter().collect(),
-        origin: key.origin,
-        deletion: key.deletion.map(|deletion| deletion.date),
-        valid_to: key.valid_to,
-        is_multi_region: key.multi_region.is_some(),
-    });
-    Ok(Ok(listing))
-}
-
 /// Returns the filter with which the caller may list keys: `filter` itself if that is allowed, or
 /// else `filter` restricted to the caller's team.
 pub fn permitted_key_filter(
@@ -516,9 +432,10 @@ pub fn permitted_key_filter(
 
 #[cfg(test)]
 mod tests {
-    use strongroom_base::{KeyVersion, PrincipalId};
+    use strongroom_base::{KeyVersion, PrincipalId, UnixMillis};
 
     use super::*;
+    use crate::rows::{KeyManager, KeyOrigin};
 
     const ID: KeyId = KeyId::from_bytes([1; 16]);
 

@@ -88,6 +88,11 @@ impl TrigramFilter {
         }
     }
 
+    /// Sets every bit, so that the filter rules out no word.
+    pub(super) fn fill(&mut self) {
+        self.bits.fill(u8::MAX);
+    }
+
     /// Returns whether the bits of all trigrams of a lower-case search word are set. `false` rules
     /// the key out.
     fn may_contain(&self, folded: &str) -> bool {

@@ -173,6 +173,12 @@ pub struct Key {
 }
 
 impl Key {
+    /// Returns the schedule of automatic rotation, unless that is off or the key is pending
+    /// deletion.
+    pub(crate) fn active_rotation(&self) -> Option<RotationSchedule> {
+        self.rotation.filter(|_| self.state != KeyState::PendingDeletion)
+    }
+
     /// Returns the newest key version whose material is in this region. That version may still be
     /// waiting for the other regions to receive it.
     #[must_use]

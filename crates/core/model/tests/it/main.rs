@@ -14,6 +14,7 @@ mod deletion;
 mod grants;
 mod guards;
 mod import;
+mod inventory;
 mod journal;
 mod keys;
 mod last_use;

@@ -8,9 +8,8 @@ use strongroom_crypto::TokenSecret;
 use strongroom_model::{
     AliasName, DataKeysRequest, DecryptRequest, KeyDescription, KeyFilter, KeyReference, KeyState,
     QuotaKind, Refusal, Role, RowId, TagKeys, aliases_of_key, create_alias, decide_denied_read,
-    decrypt, delete_alias, describe_key, disable_key, find_matching_key, generate_data_keys,
-    list_resource_tags, resolve_key, tag_resource, untag_resource, update_alias,
-    update_key_description, view_alias,
+    decrypt, delete_alias, describe_key, disable_key, generate_data_keys, list_resource_tags,
+    resolve_key, tag_resource, untag_resource, update_alias, update_key_description, view_alias,
 };
 use strongroom_state::TransactionVerdict;
 
@@ -251,9 +250,7 @@ fn keys_are_found_by_all_that_is_known_of_them_together() {
     let disabled = disable_key(&world.now.context(), &by, &key_ref(test));
     world.commit(disabled).unwrap();
     let found = |filter: KeyFilter| -> Vec<KeyId> {
-        let found =
-            |id| find_matching_key(&world.now.context(), &by, id, &filter).unwrap().unwrap();
-        [prod, test].into_iter().filter(|id| found(*id).is_some()).collect()
+        [prod, test].into_iter().filter(|id| world.listing(&root, *id, &filter).is_some()).collect()
     };
     let disabled = || KeyFilter::new(vec![KeyState::Disabled], vec![], vec![]);
     let tagged = |filter: KeyFilter, values: &[&str]| {
@@ -267,24 +264,8 @@ fn keys_are_found_by_all_that_is_known_of_them_together() {
     assert_eq!(found(disabled()), [test]);
     assert_eq!(found(tagged(disabled(), &["prod"])), []);
     assert_eq!(found(tag(&[]).with_alias("alias", "alias/shop/".into()).unwrap()), [prod]);
-    let listing =
-        find_matching_key(&world.now.context(), &by, prod, &KeyFilter::default()).unwrap().unwrap();
+    let listing = world.listing(&root, prod, &KeyFilter::default());
     assert!(listing.is_some_and(|key| key.aliases == ["alias/shop/orders"]));
-}
-
-#[test]
-fn a_key_is_found_by_an_alias_that_moves_while_it_is_looked_for() {
-    let (mut world, root) = World::new();
-    let (old, new) = (world.key(&root), world.key(&root));
-    named(&mut world, &root, "alias/a", old).unwrap();
-    let by = world.now.login(&root);
-    let filter = KeyFilter::default().with_alias("alias", "alias/a".into()).unwrap();
-    let (found, rest) = filter.resolve_exact_alias(&world.now.context()).unwrap().unwrap();
-    assert_eq!(found, Some(old));
-    let updated = update_alias(&world.now.context(), &by, &alias("alias/a"), &key_ref(new));
-    world.commit(updated).unwrap();
-    let listing = find_matching_key(&world.now.context(), &by, old, &rest).unwrap().unwrap();
-    assert!(listing.is_some_and(|key| key.id == old));
 }
 
 #[test]

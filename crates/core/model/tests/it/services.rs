@@ -8,9 +8,8 @@ use strongroom_model::{
     DataKeysRequest, EnableKeyRotation, KeyDescription, KeyFilter, KeyManager, KeyReference,
     KeyTask, KeyView, QuotaKind, Refusal, Role, ScheduleKeyDeletion, ServiceName, TagKeys,
     cancel_key_deletion, create_alias, describe_key, disable_key, disable_key_rotation, enable_key,
-    enable_key_rotation, find_matching_key, generate_data_keys, key_rotation_status,
-    schedule_key_deletion, service_key, tag_resource, untag_resource, update_alias,
-    update_key_description,
+    enable_key_rotation, generate_data_keys, key_rotation_status, schedule_key_deletion,
+    service_key, tag_resource, untag_resource, update_alias, update_key_description,
 };
 use strongroom_state::TransactionVerdict;
 
@@ -142,8 +141,7 @@ fn the_key_of_a_service_is_used_searched_for_and_rotated_every_year() {
     let status = key_rotation_status(&world.now.context(), &by, &key_ref(id)).unwrap().unwrap();
     assert_eq!(status.rotation.unwrap().period_days, 365);
     let filter = KeyFilter::default().with_alias("alias", "alias/strongroom/".into()).unwrap();
-    let found =
-        find_matching_key(&world.now.context(), &by, id, &filter).unwrap().ok().flatten().unwrap();
+    let found = world.listing(&root, id, &filter).unwrap();
     assert_eq!(found.manager, KeyManager::Service);
 
     let due = world.schedule()[0];

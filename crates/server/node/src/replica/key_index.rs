@@ -95,8 +95,8 @@ impl Default for KeyIndex {
 }
 
 impl KeyIndex {
-    /// Marks keys as changed, after their rows, aliases or tags were written or deleted. What
-    /// `apply` wrote must be readable already.
+    /// Marks keys as changed, after their rows, aliases, tags or policies were written or deleted.
+    /// What `apply` wrote must be readable already.
     pub fn mark_changed(&self, keys: impl Iterator<Item = RowId>) {
         let mut any = false;
         for id in keys.filter_map(|row| KeyId::from_slice(row.as_bytes()).ok()) {

@@ -184,6 +184,20 @@ export const findKeys = async (cluster) => {
   await page.locator("th[aria-sort=ascending]", { hasText: "Created" }).waitFor();
   const created = await page.locator("tbody tr td:nth-child(7)").allTextContents();
   assert.deepEqual(created, created.toSorted());
+
+  strongroom(cluster.token, "key", "tag", "set", cluster.orders, "env=prod");
+  for (const [search, count] of [
+    ["tag:env=prod tag:team=shop", 1],
+    ["order tag:env=prod", 1],
+    ["strongroom/ tag:env=prod", 0],
+  ]) {
+    await visit(page, `/console/keys?${new URLSearchParams({ search })}`);
+    assert.equal(await page.locator("tbody code").count(), count, search);
+  }
+  await visit(page, "/console/keys");
+  await page.getByLabel("Not used for").selectOption("90 days");
+  await page.waitForURL(/unused=90d/);
+  await sees(page, "No key matches.");
   await page.context().close();
 };
 

@@ -35,7 +35,7 @@ export const tryEncryption = async ({ token, user }) => {
   const before = denials();
   await follow(page, "Details");
   await follow(page, "Keys");
-  assert((await cells(page, id)).includes("No access"));
+  assert((await cells(page, id)).includes("Unknown"));
   assert.equal(denials(), before);
 
   // A use that one may not see must not look like no use.

@@ -39,6 +39,7 @@ mod init;
 mod json_output;
 mod kmip;
 mod long_arm64;
+mod long_inventory;
 mod long_no_failed_calls;
 mod long_opentofu;
 mod long_outages;

@@ -83,7 +83,7 @@ async fn page(
     marker: &str,
 ) -> Result<ListKeysResponse, Status> {
     let marker = marker.to_owned();
-    let request = ListKeysRequest { limit: 2, marker, filter, details: false };
+    let request = ListKeysRequest { limit: 2, marker, filter, ..<_>::default() };
     caller.keys().list_keys(request).await.map(tonic::Response::into_inner)
 }
 

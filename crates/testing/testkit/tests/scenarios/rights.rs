@@ -7,6 +7,7 @@ mod conditions;
 mod deleted_names;
 mod effective_access;
 mod explanations;
+mod inventory;
 mod keys;
 mod long_upgrade;
 mod opposites;

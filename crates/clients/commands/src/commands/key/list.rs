@@ -1,19 +1,25 @@
-//! `strongroom key list`: lists and searches keys.
+//! `strongroom key list`: lists and searches keys, and prints their inventory.
 
+mod columns;
+
+use anyhow::{anyhow, ensure};
 use clap::Args;
 use serde::Serialize;
-use strongroom_client::{
-    limits,
-    proto::{KeyFilter, KeyListEntry, KeySpec, KeyUsage, ListKeysRequest, TagFilter},
+use strongroom_admin_workflows::{
+    csv,
+    key_search::{self, KeyCondition, UncheckedKeys},
 };
+use strongroom_client::{limits, proto::ListKeysRequest};
 
+use self::columns::{CSV_COLUMNS, KeyRow, TABLE_TITLES};
 use crate::{
     connect::CommandSession,
-    names,
-    output::{CellTone, Output, printable},
+    output::{
+        list::{CsvArg, ListPrinter},
+        printable,
+    },
     progress::with_spinner,
-    times::time_text,
-    views,
+    times::unix_ms,
 };
 
 #[derive(Args)]
@@ -26,212 +32,108 @@ Filters:
   state=Disabled           keys in this state
   spec=SYMMETRIC_DEFAULT   keys of this spec
   usage=ENCRYPT_DECRYPT    keys for this usage
+  unused=90d               keys that were neither created nor used in this span
+  unrotated=365d           keys that were neither created nor rotated in this span
 
 If you repeat a filter with another value, a key must match one of the values. Filters with
 different names must all match.
 
+A detail that you may not read is shown as unknown. If the search needs it, the command prints the
+other keys, says how many it could not check, and fails.
+
 Examples:
   strongroom key list orders
-  strongroom key list --long --filter tag:env=prod --filter state=Disabled
-  strongroom key list --all --filter alias=alias/shop/ --output json")]
+  strongroom key list --long --filter tag:env=prod --filter unused=90d
+  strongroom key list --all --filter alias=alias/shop/ --output json
+  strongroom key list --csv")]
 pub(crate) struct ListArgs {
     /// Search words. Each must occur in a key's alias, description or tags, or be a prefix of its
     /// id
     #[arg(value_name = "WORD")]
     words: Vec<String>,
-    /// List every key, not only one page
+    /// List every key, not only one page. --csv always does, and shows all details
     #[arg(long, conflicts_with = "marker")]
     all: bool,
-    /// Also show creation time and description
+    /// Also show age, description, spec, origin, rotation, last use and tags
     #[arg(long)]
     long: bool,
+    #[command(flatten)]
+    csv: CsvArg,
     /// List only keys that match. May be repeated
-    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_key_filter)]
-    filter: Vec<KeyFilterCondition>,
+    #[arg(long, value_name = "NAME=VALUE", value_parser = KeyCondition::parse)]
+    filter: Vec<KeyCondition>,
     /// Keys per page, 1 to 1,000
     #[arg(long, value_name = "N", default_value_t = 100,
         value_parser = clap::value_parser!(u32).range(1..=limits::KEYS_PAGE_MAX as i64))]
     limit: u32,
     /// Start after this marker, which the previous page printed
-    #[arg(long, value_name = "MARKER", default_value = "")]
+    #[arg(long, value_name = "MARKER", default_value = "", conflicts_with = "csv")]
     marker: String,
 }
 
-/// One parsed `--filter` option of `key list`.
-#[derive(Clone, Debug, PartialEq)]
-enum KeyFilterCondition {
-    Alias(String),
-    Tag(String, Option<String>),
-    State(i32),
-    Spec(i32),
-    Usage(i32),
+/// The fields that follow the keys in the JSON output of `strongroom key list`.
+#[derive(Serialize)]
+struct ListEndView<'a> {
+    /// The `--marker` that lists the next page of keys. Empty on the last page.
+    next_marker: &'a str,
+    /// Whether more keys follow this page.
+    truncated: bool,
+    /// The number of keys that are left out although they may match.
+    unchecked: u64,
 }
 
-/// Parses one `--filter` of `strongroom key list`, such as `tag:env=prod` or `state=Disabled`.
-fn parse_key_filter(text: &str) -> Result<KeyFilterCondition, String> {
-    let (name, value) = match text.split_once('=') {
-        Some((name, value)) => (name, Some(value)),
-        None => (text, None),
-    };
-    if let Some(key) = name.strip_prefix("tag:").filter(|key| !key.is_empty()) {
-        return Ok(KeyFilterCondition::Tag(key.to_owned(), value.map(str::to_owned)));
-    }
-    let value = value.unwrap_or_default();
-    let unknown = || format!("there is no {name} {value:?}");
-    match name {
-        "alias" if !value.is_empty() => Ok(KeyFilterCondition::Alias(value.to_owned())),
-        "state" => {
-            let mut states =
-                (1..=names::KEY_STATE_MAX).map(|state| (state, names::key_state_name(state)));
-            let state = states.find(|(_, name)| name.eq_ignore_ascii_case(value));
-            state.map(|(state, _)| KeyFilterCondition::State(state)).ok_or_else(unknown)
-        }
-        "spec" => KeySpec::from_str_name(&format!("KEY_SPEC_{}", value.to_uppercase()))
-            .filter(|spec| *spec != KeySpec::Unspecified)
-            .map(|spec| KeyFilterCondition::Spec(spec.into()))
-            .ok_or_else(unknown),
-        "usage" => KeyUsage::from_str_name(&format!("KEY_USAGE_{}", value.to_uppercase()))
-            .filter(|usage| *usage != KeyUsage::Unspecified)
-            .map(|usage| KeyFilterCondition::Usage(usage.into()))
-            .ok_or_else(unknown),
-        _ => Err("a filter begins with alias=, tag:, state=, spec= or usage=".to_owned()),
-    }
-}
-
-/// Combines all conditions into one filter.
-///
-/// # Errors
-///
-/// Fails if two aliases are given, because the cluster can search for only one.
-fn build_key_filter(conditions: Vec<KeyFilterCondition>) -> anyhow::Result<KeyFilter> {
-    let mut filter = KeyFilter::default();
-    for condition in conditions {
-        match condition {
-            KeyFilterCondition::Alias(name) if filter.alias_name.is_empty() => {
-                filter.alias_name = strongroom_admin_workflows::names::alias(&name)
-            }
-            KeyFilterCondition::Alias(_) => anyhow::bail!("only one alias filter is allowed"),
-            KeyFilterCondition::State(state) => filter.key_states.push(state),
-            KeyFilterCondition::Spec(spec) => filter.key_specs.push(spec),
-            KeyFilterCondition::Usage(usage) => filter.key_usages.push(usage),
-            KeyFilterCondition::Tag(key, value) => {
-                match filter.tags.iter_mut().find(|tag| tag.tag_key == key) {
-                    Some(tag) => tag.tag_values.extend(value),
-                    None => filter
-                        .tags
-                        .push(TagFilter { tag_key: key, tag_values: value.into_iter().collect() }),
-                }
-            }
-        }
-    }
-    Ok(filter)
-}
-
-/// Runs `strongroom key list`: fetches and prints the keys that match the words and filters.
+/// Runs `strongroom key list`: prints the keys that match the words and filters, page by page.
 pub(super) async fn run(args: ListArgs, session: &CommandSession) -> anyhow::Result<()> {
     let CommandSession { client, output, .. } = session;
-    let filter = KeyFilter { text: args.words.join(" "), ..build_key_filter(args.filter)? };
-    let long = args.long || !args.words.is_empty();
-    let (mut keys, mut marker) = (Vec::new(), args.marker);
-    let mut left = args.limit;
+    let filter =
+        key_search::build_filter(args.filter, &args.words).map_err(|text| anyhow!(text))?;
+    let is_inventory = args.long || args.csv.csv || key_search::has_span(&filter);
+    let lists_all = args.all || args.csv.csv;
+    let column_count = match (is_inventory, args.words.is_empty()) {
+        (true, _) => TABLE_TITLES.len(),
+        // A word may have been found in the description.
+        (false, false) => columns::DESCRIBED_COLUMNS,
+        (false, true) => columns::SHORT_COLUMNS,
+    };
+    let mut list = ListPrinter::new(*output, "keys", &columns::table_titles(column_count))
+        .with_csv(args.csv, &CSV_COLUMNS)?;
+    let mut request = ListKeysRequest {
+        limit: args.limit,
+        marker: args.marker,
+        filter: Some(filter.clone()),
+        details: column_count > columns::SHORT_COLUMNS || !output.is_json(),
+        inventory: is_inventory,
+    };
+    let mut unchecked = UncheckedKeys::default();
+    let now_ms = unix_ms();
     loop {
-        let filter = Some(filter.clone());
-        let request =
-            ListKeysRequest { limit: left, marker, filter, details: long || !output.is_json() };
-        let page = with_spinner(*output, "listing keys", client.list_keys(request)).await?;
-        // In a long search, a page may contain fewer keys than requested.
-        left -= u32::try_from(page.keys.len()).unwrap_or(left).min(left);
-        keys.extend(page.keys);
-        marker = page.next_marker;
-        if marker.is_empty() || (left == 0 && !args.all) {
+        let page = with_spinner(*output, "listing keys", client.list_keys(request.clone())).await?;
+        key_search::require_filter_applied(&filter, &page.keys).map_err(|text| anyhow!(text))?;
+        unchecked.add(&page.unchecked_keys);
+        if !lists_all {
+            // In a long search, a page may contain fewer keys than requested.
+            let count = u32::try_from(page.keys.len()).unwrap_or(u32::MAX);
+            request.limit = request.limit.saturating_sub(count);
+        }
+        let rows = Vec::from_iter(page.keys.into_iter().map(|key| KeyRow::new(key, is_inventory)));
+        list.print_page_with_csv(
+            &rows,
+            KeyRow::json,
+            |row| row.cells(*output, column_count, now_ms),
+            |row| csv::line(row.csv_fields(now_ms)),
+        )?;
+        request.marker = page.next_marker;
+        if request.marker.is_empty() || request.limit == 0 {
             break;
         }
-        if left == 0 {
-            left = args.limit;
-        }
     }
-    print_key_list(*output, &keys, long, &marker)
-}
 
-fn print_key_list(
-    output: Output,
-    keys: &[KeyListEntry],
-    long: bool,
-    next: &str,
-) -> anyhow::Result<()> {
-    /// The JSON output of `strongroom key list`.
-    #[derive(Serialize)]
-    struct KeyPageView<'a> {
-        keys: Vec<views::KeyListEntryView<'a>>,
-        /// The `--marker` that lists the next page of keys. Empty on the last page.
-        next_marker: &'a str,
-        /// Whether more keys follow this page.
-        truncated: bool,
+    let next_marker = request.marker.as_str();
+    let truncated = !next_marker.is_empty();
+    list.finish_with(&ListEndView { next_marker, truncated, unchecked: unchecked.count() })?;
+    if truncated && !output.is_json() {
+        eprintln!("There are more: use --all, or --marker {}", printable(next_marker));
     }
-    if output.is_json() {
-        let keys = keys.iter().map(Into::into).collect();
-        return output.json(&KeyPageView { keys, next_marker: next, truncated: !next.is_empty() });
-    }
-    if long {
-        let mut table = output.table(["KEY ID", "STATE", "CREATED", "ALIASES", "DESCRIPTION"]);
-        for key in keys {
-            let details = key.details.clone().unwrap_or_default();
-            let tone = names::key_state_tone(details.key_state);
-            table.add_row([
-                output.cell(&key.key_id, CellTone::Plain),
-                output.cell(names::key_state_name(details.key_state), tone),
-                output.cell(time_text(details.created_ms), CellTone::Plain),
-                output.cell(details.alias_names.join(", "), CellTone::Plain),
-                output.cell(&details.description, CellTone::Plain),
-            ]);
-        }
-        output.show(&table)?;
-    } else {
-        let mut table = output.table(["KEY ID", "STATE", "ALIASES"]);
-        for key in keys {
-            let details = key.details.clone().unwrap_or_default();
-            let tone = names::key_state_tone(details.key_state);
-            table.add_row([
-                output.cell(&key.key_id, CellTone::Plain),
-                output.cell(names::key_state_name(details.key_state), tone),
-                output.cell(details.alias_names.join(", "), CellTone::Plain),
-            ]);
-        }
-        output.show(&table)?;
-    }
-    if !next.is_empty() {
-        eprintln!("There are more: use --all, or --marker {}", printable(next));
-    }
+    ensure!(unchecked.count() == 0, "the list may be incomplete: {unchecked}");
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn what_is_no_condition_is_refused() {
-        for text in ["", "env=prod", "tag:", "tag:=x", "state=", "state=UNKNOWN", "spec=", "alias="]
-        {
-            assert!(parse_key_filter(text).is_err(), "{text:?}");
-        }
-        assert!(parse_key_filter("usage=unspecified").is_err());
-    }
-
-    #[test]
-    fn conditions_of_one_name_are_alternatives() {
-        let texts = ["state=disabled", "state=Enabled", "tag:env=a", "tag:env=b", "tag:owner"];
-        let conditions = texts.iter().map(|text| parse_key_filter(text).unwrap()).collect();
-        let filter = build_key_filter(conditions).unwrap();
-        assert_eq!(filter.key_states, [2, 1]);
-        let tags: Vec<_> =
-            filter.tags.iter().map(|tag| (&*tag.tag_key, tag.tag_values.len())).collect();
-        assert_eq!(tags, [("env", 2), ("owner", 0)]);
-    }
-
-    #[test]
-    fn two_aliases_are_refused() {
-        let alias = |name: &str| KeyFilterCondition::Alias(name.to_owned());
-        assert!(build_key_filter(vec![alias("alias/a"), alias("alias/b")]).is_err());
-    }
 }

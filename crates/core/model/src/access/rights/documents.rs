@@ -331,6 +331,23 @@ impl CallerPolicies {
         self.identity.iter().any(|loaded| loaded.as_named_policy().document.can_allow(action))
     }
 
+    /// Returns `true` only if the caller's own policies allow `action` on every resource, whatever
+    /// the request. A boundary or a session policy is assumed to prevent that.
+    pub(crate) fn allow_everywhere(
+        &self,
+        caller: &AuthenticatedCaller,
+        action: Action,
+        account: &AccountId,
+    ) -> bool {
+        let is_limited = self.permissions_boundary.is_some()
+            || !self.session.is_empty()
+            || caller.session().is_some_and(|session| session.policy.is_some());
+        let documents = || self.identity.iter().map(|loaded| loaded.as_named_policy().document);
+        !is_limited
+            && documents().any(|document| document.allows_unconditionally(action, account.as_str()))
+            && !documents().any(|document| document.can_deny(action))
+    }
+
     /// Evaluates the caller's policies, the resource's policy and grants for one action, and passes
     /// the result to `report`.
     #[expect(clippy::too_many_lines, reason = "the policies borrow from this function's variables")]

@@ -12,9 +12,9 @@ use strongroom_model::RowTable;
 
 use super::{ZONES, zone_of};
 
-/// The tables from which key summaries are built. Their row ids are key ids.
-pub(crate) const INDEXED_TABLES: [RowTable; 3] =
-    [RowTable::Keys, RowTable::KeyAliases, RowTable::KeyTags];
+/// The tables from which key summaries are built, that of the keys first. Their row ids are key ids.
+pub(crate) const INDEXED_TABLES: [RowTable; 4] =
+    [RowTable::Keys, RowTable::KeyAliases, RowTable::KeyTags, RowTable::KeyPolicies];
 
 /// The fingerprint of one row, or the sum over several. It is stored as bytes, so that an index
 /// entry needs no padding.

@@ -23,8 +23,8 @@ const SAVED_PER_KEY: usize = 64;
 /// Comparing this many keys with their saved summaries takes as long as decrypting one.
 const COMPARED_PER_KEY: usize = 4;
 
-/// Builds entries of the key index from the rows of keys, aliases and tags, or from saved
-/// summaries.
+/// Builds entries of the key index from the rows of keys, aliases, tags and key policies, or from
+/// saved summaries.
 pub struct KeyIndexReader<'a> {
     /// The node from whose applied state the rows of keys are read.
     core: &'a NodeCore,
@@ -106,7 +106,7 @@ impl<'a> KeyIndexReader<'a> {
         Ok(LoadedZone { work: decrypted + keys.len() / COMPARED_PER_KEY, keys, is_saved })
     }
 
-    /// Builds the index entries of a zone by decrypting all its rows of keys, aliases and tags.
+    /// Builds the index entries of a zone by decrypting all its rows of the indexed tables.
     fn decrypt_zone(&self, zone: usize) -> Result<Vec<KeyIndexEntry>, ReadError> {
         let mut keys: Vec<KeyIndexEntry> = Vec::new();
         self.for_each_row(RowTable::Keys, zone, |id, stored| {
@@ -114,10 +114,10 @@ impl<'a> KeyIndexReader<'a> {
             Ok(())
         })?;
         keys.shrink_to_fit();
-        for table in [RowTable::KeyAliases, RowTable::KeyTags] {
+        for &table in &INDEXED_TABLES[1..] {
             self.for_each_row(table, zone, |id, stored| {
                 match keys.binary_search_by_key(&id, |key| key.id) {
-                    Ok(idx) => self.add_aliases_or_tags(&mut keys[idx], table, stored),
+                    Ok(idx) => self.add_dependent_row(&mut keys[idx], table, stored),
                     Err(_) => Ok(()),
                 }
             })?;
@@ -129,15 +129,15 @@ impl<'a> KeyIndexReader<'a> {
     pub(super) fn read_key(&self, id: KeyId) -> Result<Option<KeyIndexEntry>, ReadError> {
         let Some(stored) = self.row(RowTable::Keys, id)? else { return Ok(None) };
         let Some(mut key) = self.entry_from_key_row(id, &stored)? else { return Ok(None) };
-        for table in [RowTable::KeyAliases, RowTable::KeyTags] {
+        for &table in &INDEXED_TABLES[1..] {
             if let Some(stored) = self.row(table, id)? {
-                self.add_aliases_or_tags(&mut key, table, &stored)?;
+                self.add_dependent_row(&mut key, table, &stored)?;
             }
         }
         Ok(Some(key))
     }
 
-    /// Builds an index entry from a key's row, without its aliases and tags.
+    /// Builds an index entry from a key's row, without its aliases, tags and policy.
     fn entry_from_key_row(
         &self,
         id: KeyId,
@@ -150,8 +150,8 @@ impl<'a> KeyIndexReader<'a> {
         Ok(Some(KeyIndexEntry { id, fingerprint, summary: KeySummary::from_key(key) }))
     }
 
-    /// Adds a key's row of aliases or tags to its index entry.
-    fn add_aliases_or_tags(
+    /// Adds a key's aliases, tags or policy to its index entry.
+    fn add_dependent_row(
         &self,
         key: &mut KeyIndexEntry,
         table: RowTable,
@@ -160,6 +160,9 @@ impl<'a> KeyIndexReader<'a> {
         match &self.secrets.row_cipher().decrypt_row(table, key.id.as_bytes(), stored)?.row {
             TypedRow::KeyAliases(aliases) => key.summary.add_aliases(aliases),
             TypedRow::KeyTags(tags) => key.summary.add_tags(tags),
+            TypedRow::KeyPolicy(policy) => {
+                key.summary.add_policy(policy, &self.secrets.cluster.account);
+            }
             _ => {}
         }
         key.fingerprint += RowFingerprint::of_row(&stored.value);

@@ -28,7 +28,7 @@ async fn search(caller: &Caller, filter: &KeyFilter) -> (BTreeSet<String>, usize
     let (mut found, mut marker, mut pages) = (BTreeSet::new(), String::new(), 0);
     while pages == 0 || !marker.is_empty() {
         let request =
-            ListKeysRequest { limit: 1000, marker, filter: Some(filter.clone()), details: false };
+            ListKeysRequest { limit: 1000, marker, filter: Some(filter.clone()), ..<_>::default() };
         let page = caller.keys().list_keys(request).await.unwrap().into_inner();
         found.extend(page.keys.into_iter().map(|key| key.key_id));
         (marker, pages) = (page.next_marker, pages + 1);

@@ -108,12 +108,12 @@ async fn a_list_of_keys_shows_nothing_that_a_policy_denies_reading() {
         .await;
     site.administer("Keys/CreateAlias", json!({ "alias_name": "alias/hr", "target_key_id": key }))
         .await;
-    let ann = site.user("ann", &allow("kms:ListKeys")).await;
+    let ann = site.user("ann", &allow(vec!["kms:ListKeys", "kms:ListResourceTags"])).await;
     for is_shown in [true, false] {
         let listed =
             ann.grpc.call("Keys/ListKeys", json!({ "details": true })).await.unwrap().to_string();
         let by_tag = json!({ "filter": { "tags": [{ "tag_key": "team" }] } });
-        let by_tag = ann.grpc.call("Keys/ListKeys", by_tag).await.unwrap().to_string();
+        let by_tag = ann.grpc.call("Keys/ListKeys", by_tag).await.unwrap()["keys"].to_string();
         assert!(listed.contains(&key));
         assert_eq!(
             [listed.contains("wages"), listed.contains("alias/hr"), by_tag.contains(&key)],

@@ -231,6 +231,17 @@ pub(crate) const ALL: &[LongTest] = &[
         needs: &[Python],
     },
     LongTest {
+        name: "inventory",
+        minutes: 8,
+        affected_by: &[
+            "core/model/src/keys/search",
+            "server/api/src/services/keys/list",
+            "clients/commands/src/commands/key/list",
+            "clients/commands/src/output",
+        ],
+        needs: &[],
+    },
+    LongTest {
         name: "load",
         minutes: 3,
         affected_by: &[
