@@ -17,7 +17,7 @@ use crate::{
     errors::{FieldProblem, Refusal},
     events::{EventDraft, facts},
     kmip,
-    rows::{Key, KmipObject, RestorationInfo, Row, TypedRow, tables::RowId},
+    rows::{Key, KmipObject, RestorationInfo, Row, TypedRow, cluster::ClusterInfo, tables::RowId},
 };
 
 /// The decrypted rows of one key or KMIP object, extracted from a backup in order to restore it.
@@ -46,6 +46,8 @@ pub struct ParcelSource {
     pub index: LogIndex,
     /// The first 16 bytes of the backed-up state's hash.
     pub state: [u8; 16],
+    /// That cluster's public batch key, which only a recovery from a compromise replaces.
+    pub batch_public_key: [u8; 32],
 }
 
 /// A decision that restores key material from a backup, and its description for the share holders
@@ -68,6 +70,21 @@ impl KeyParcel {
         self.rows.iter().find_map(|(_, row)| T::from_typed(row))
     }
 
+    /// Whether an attacker who has compromised `cluster` may know all the material in the parcel.
+    pub(crate) fn predates_recovery(&self, cluster: &ClusterInfo) -> bool {
+        // The history's id can't tell: the recovered cluster does not know the branches that it
+        // was not made from.
+        let has_old_secrets = self.source.batch_public_key != cluster.batch_public_key;
+        // The backup of another region has the material that the compromised cluster had, too.
+        let regions = self.first_row_of_type::<Key>().and_then(|key| key.multi_region.as_ref());
+        let was_replicated_here = regions.is_some_and(|regions| {
+            regions.others.iter().any(|other| other.region == cluster.region.as_str())
+        });
+        cluster.has_recovered()
+            && has_old_secrets
+            && (self.source.cluster == cluster.id || was_replicated_here)
+    }
+
     /// Returns the refusal for a restore whose rows are not the complete, consistent rows of one
     /// key or KMIP object.
     pub(crate) fn inconsistency_refusal() -> Refusal {
@@ -81,7 +98,7 @@ pub fn restore_key(
     ctx: &DecisionContext<'_>,
     parcel: &KeyParcel,
 ) -> ReadOutcome<Option<KeyRestore>> {
-    let ParcelSource { cluster, history, index, state } = parcel.source;
+    let ParcelSource { cluster, history, index, state, .. } = parcel.source;
     let source = format!("cluster {cluster}, history {history}, log index {index}");
     let key = parcel.first_row_of_type::<Key>();
     let object = parcel.first_row_of_type::<KmipObject>();

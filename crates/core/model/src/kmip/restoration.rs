@@ -18,7 +18,7 @@ pub(crate) fn restore_object(
     parcel: &KeyParcel,
     source: &KmipObject,
     restoration: RestorationInfo,
-    event: EventDraft,
+    mut event: EventDraft,
 ) -> ReadOutcome<Option<KeyRestore>> {
     let ctx = reader.ctx;
     let secret = or_return!(
@@ -42,6 +42,7 @@ pub(crate) fn restore_object(
         deletion: None,
         withdrawal: None,
         restoration: Some(Box::new(restoration)),
+        exposed: source.exposed || parcel.predates_recovery(ctx.cluster),
         ..source.clone()
     };
     for row in [object.row_id(), source.row_id()] {
@@ -68,6 +69,11 @@ pub(crate) fn restore_object(
             owner.name
         ),
     ];
+    if object.exposed {
+        description
+            .push("Its bytes were EXPOSED in a compromise. Replace it with a new one.".to_owned());
+        event = event.parameter("exposed", "true");
+    }
     for name in source.content.names() {
         if reader.find::<KmipName>(kmip_name_row(ctx, owner.id, name))?.is_some() {
             object.content = object.content.without_name(name, now_seconds(ctx));

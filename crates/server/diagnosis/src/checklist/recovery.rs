@@ -4,7 +4,7 @@
 
 use strongroom_base::KeyVersion;
 use strongroom_model::{
-    DecisionContext, Key, KeyOrigin, ReadError, RowTable,
+    DecisionContext, Key, KeyOrigin, KeyState, ReadError, RowTable,
     recovery::tasks::{self, KeyRemedy},
 };
 use strongroom_node::{cluster::setup, core::NodeCore, secrets::records};
@@ -145,13 +145,15 @@ fn check_current_versions(core: &NodeCore, ctx: &DecisionContext<'_>) -> CheckRe
     let keys = tasks::exposed_keys(ctx, &list_rows, |it| it == KeyRemedy::Rotate)?;
     let remark = |key: &Key| match (key.origin, &key.multi_region) {
         (KeyOrigin::External, _) => " (import new material first)",
-        (_, Some(_)) => " (recover its other regions first)",
-        _ => " (it has too many versions, so replace it)",
+        (_, Some(regions)) if !regions.others.is_empty() => " (recover its other regions first)",
+        _ if key.restoration.is_none() => " (it has too many versions, so replace it)",
+        _ if key.state == KeyState::Disabled => " (restored from an old backup; enable it first)",
+        _ => " (restored from an old backup)",
     };
     outcome(
         keys.iter().map(|key| (key.id.to_string(), remark(key).to_owned())).collect(),
         [
-            "these keys still encrypt with exposed material",
+            "these keys still use exposed material, and need a new version",
             "no key encrypts with an exposed version",
         ],
         "run `strongroom key rotate KEY` for each",

@@ -58,6 +58,8 @@ pub(super) struct KeyRestorePlan<'a> {
     gained_versions: Vec<KeyVersion>,
     /// The distinct expiry times of the gained versions. `None` means never.
     expiries: BTreeSet<Option<UnixMillis>>,
+    /// The highest version from the backup that was exposed in a compromise.
+    exposed_through: Option<KeyVersion>,
 }
 
 impl<'a> KeyRestorePlan<'a> {
@@ -107,13 +109,24 @@ impl<'a> KeyRestorePlan<'a> {
             origins: Vec::new(),
             gained_versions: Vec::new(),
             expiries: BTreeSet::new(),
+            exposed_through: None,
         };
+        let mut adopted = Vec::new();
         if source.origin == KeyOrigin::External && restore_plan.imports.materials.is_empty() {
             restore_plan.adopt_imports(parcel, source);
+            adopted.extend((1..restore_plan.imports.next_version().0).map(KeyVersion));
         }
         for version in offered {
             or_return!(restore_plan.add_version(reader, version)?);
         }
+        // An adopted version counts even without its material, because an import brings that back.
+        let is_all_exposed = parcel.predates_recovery(reader.ctx.cluster);
+        let versions = adopted.iter().chain(&restore_plan.gained_versions).copied();
+        restore_plan.exposed_through = versions
+            .filter(|version| is_all_exposed || Some(*version) <= source.exposed_through)
+            .max();
+        restore_plan.key.exposed_through =
+            restore_plan.key.exposed_through.max(restore_plan.exposed_through);
         if restore_plan.key.restored_versions().len() > ADDED_VERSIONS_MAX {
             return Ok(Err(Refusal::LimitExceeded(QuotaKind::Versions)));
         }
@@ -207,6 +220,10 @@ impl<'a> KeyRestorePlan<'a> {
         }
         let description = self.describe_for_share_holders(reader.ctx);
         let event = event.parameter("versions", &self.format_gained_versions());
+        let event = match self.exposed_through {
+            Some(_) => event.parameter("exposed", "true"),
+            None => event,
+        };
         for (row, _) in &self.origins {
             reader.find::<KeyVersionOrigin>(*row)?;
         }
@@ -270,6 +287,14 @@ impl<'a> KeyRestorePlan<'a> {
                 }
                 None => "It gets material that never expires.".to_owned(),
             }));
+        }
+        if let Some(KeyVersion(through)) = self.exposed_through {
+            let remedy = if self.key.spec == KeySpec::SymmetricDefault {
+                format!("Rotate it past version {through} before it encrypts new data.")
+            } else {
+                "Replace it with a new key.".to_owned()
+            };
+            sentences.push(format!("It gets material that was EXPOSED in a compromise. {remedy}"));
         }
         if let Some(lowest) = self.key.retired_before() {
             sentences

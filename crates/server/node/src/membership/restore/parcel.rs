@@ -207,6 +207,7 @@ pub(crate) fn unpack(
         cluster: cluster.id,
         history: cluster.history,
         index: LogIndex(parcel.index),
+        batch_public_key: cluster.batch_public_key,
         state: *parcel.state_hash.first_chunk().context("it has no state hash")?,
     };
     let mut unpacked = KeyParcel {

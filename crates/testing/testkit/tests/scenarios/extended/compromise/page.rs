@@ -47,8 +47,13 @@ impl Desk {
 
     /// Takes steps 1 to 5, and returns the new cluster with the token of its administrator.
     async fn recover(&self, old: &Cluster) -> (Site, String) {
-        self.collect(old);
         self.run_step(old, &old.init_secrets().administrator_token, 1);
+        self.recover_from_backups(old).await
+    }
+
+    /// Takes steps 2 to 5.
+    async fn recover_from_backups(&self, old: &Cluster) -> (Site, String) {
+        self.collect(old);
         old.kill_all().unwrap();
         let replaced = self.shell(commands(2)[0]).output().unwrap();
         assert!(replaced.status.success(), "{}", printed(&replaced));
@@ -293,6 +298,91 @@ async fn the_page_recovers_a_cluster_with_one_of_everything_and_locks_the_attack
     assert_eq!(desk.steps_left(&new.cluster).await, BTreeMap::new());
     new.finish().await;
     old.cluster.discard();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_comes_out_of_a_backup_of_the_compromised_cluster_holds_up_the_recovery() {
+    let desk = Desk::new();
+    let cluster = desk.builder("compromised-later").nodes(1).serving().await.unwrap();
+    let old = Site { cluster, props: () };
+    let old_root = old.cluster.init_secrets().administrator_token;
+    desk.open_shop(&old.cluster);
+    let database = KmipTestClient::create(&old.cluster, "database").await.unwrap();
+    desk.run(&old.cluster, &old_root, "strongroom backup create $PLACE");
+    let symmetric = new_key(&old, "--alias later");
+    let signer = new_key(&old, "--spec ECC_NIST_P256 --usage SIGN_VERIFY");
+    let object = database.register("tables", &[7; 32]).await.unwrap();
+    desk.run(&old.cluster, &old_root, "strongroom backup create later.srb");
+
+    let (new, token) = desk.recover_from_backups(&old.cluster).await;
+    let run = |script: &str| desk.run(&new.cluster, &token, script);
+    for id in [&symmetric, &signer, &object] {
+        let offered: Value = serde_json::from_str(&run(&format!(
+            "strongroom --profile operator key restore {id} --from later.srb --yes --json \
+             --share-file share-1.txt --share-file share-2.txt"
+        )))
+        .unwrap();
+        assert!(offered["terms"].to_string().contains("EXPOSED"), "{offered}");
+        run(&format!(
+            "strongroom key restore share --id {} --yes \
+             --share-file new-shares/share-1.txt --share-file new-shares/share-2.txt",
+            offered["id"]
+        ));
+    }
+    run(&format!(
+        "strongroom key enable {symmetric}; strongroom key enable {signer}; strongroom kmip enable {object}"
+    ));
+    let left = desk.steps_left(&new.cluster).await;
+    for (step, id) in [
+        ("recovery-rotation", &symmetric),
+        ("recovery-successors", &signer),
+        ("recovery-successors", &object),
+    ] {
+        assert!(left[step].contains(id), "{step}: {left:?}");
+    }
+
+    run(&format!(
+        "strongroom key rotate {symmetric}; strongroom key retire-versions {symmetric}
+        strongroom key disable {signer}; strongroom kmip disable {object}"
+    ));
+    let left = format!("{:?}", desk.steps_left(&new.cluster).await);
+    assert!([symmetric, signer, object].iter().all(|id| !left.contains(id)), "{left}");
+    new.finish().await;
+    old.cluster.discard();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_people_of_a_provider_that_is_off_are_no_approvers() {
+    let desk = Desk::new();
+    let old = desk.builder("compromised-approvers").nodes(1).serving().await.unwrap();
+    desk.open_shop(&old);
+    let file = json!({
+        "providers": { PROVIDER: { "audiences": ["kms"], "keys": Key::new("a").set() } },
+        "policies": { "approves": { "Statement": {
+            "Effect": "Allow", "Action": "strongroom:ApproveChange", "Resource": "*" } } },
+        "roles": { "staff": { "policies": ["approves"], "trust": { "Statement": {
+            "Effect": "Allow", "Action": "sts:AssumeRoleWithWebIdentity",
+            "Principal": { "Federated": "id.example.com" },
+            "Condition": { "StringEquals": { "id.example.com:sub": "ann" } } } } } },
+    });
+    fs::write(desk.path("staff.json"), file.to_string()).unwrap();
+    desk.run(&old, &old.init_secrets().administrator_token, "strongroom apply staff.json");
+
+    let (new, token) = desk.recover(&old).await;
+    desk.run(
+        &new.cluster,
+        &token,
+        "strongroom token create --user second --role administrator --token-out second.token
+        strongroom --token-file second.token token renew --token-out own.token
+        strongroom approval rule on || true
+        change=$(strongroom approval list | awk '/SetApprovalRule/ { print $1 }')
+        strongroom --token-file own.token approval approve $change
+        strongroom approval rule on
+        strongroom token revoke --user second",
+    );
+    new.shell().expect_output("doctor", 2, "RISK approvers: fewer than two people");
+    new.finish().await;
+    old.discard();
 }
 
 #[tokio::test(flavor = "multi_thread")]
