@@ -18,8 +18,8 @@ use crate::{
     },
     decision::{DecisionReader, ReadOutcome, or_return},
     decision_context::DecisionContext,
-    references::KeyReference,
-    rows::{Key, tables::RowId},
+    references::{AliasName, KeyReference},
+    rows::{Key, read::ReadError, tables::RowId},
 };
 
 /// The part of a list that a caller has requested and may read, as a prefix of paths or alias
@@ -77,6 +77,28 @@ impl ListScope {
     pub(crate) fn includes_alias(&self, name: &str) -> bool {
         name.starts_with(&self.prefix)
     }
+}
+
+/// Returns whether the caller could find out by another request that this alias does not exist.
+pub(crate) fn may_create_or_list_alias(
+    reader: &mut DecisionReader<'_>,
+    caller: &AuthenticatedCaller,
+    alias: &AliasName,
+) -> Result<bool, ReadError> {
+    /// Limits the policy evaluations that one request can cause.
+    const PREFIXES_MAX: usize = 8;
+    if permit(reader, caller, Operation::CreateAlias.into(), AccessTarget::Alias(alias))?.is_ok() {
+        return Ok(true);
+    }
+    // A policy can allow the whole list, a pattern of prefixes, or one prefix such as `alias/shop/`.
+    let name = alias.as_str();
+    let prefixes = name.match_indices(['/', '-', '_']).map(|(at, _)| &name[..=at]);
+    for prefix in ["", name].into_iter().chain(prefixes.take(PREFIXES_MAX)) {
+        if permit_list(reader, caller, Operation::ListAliases, prefix)?.is_ok() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Checks that the caller may perform a list operation with `prefix` as its filter.

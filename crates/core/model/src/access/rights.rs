@@ -7,8 +7,8 @@
 //! removal of a right is acknowledged, the right is gone on every node.
 //!
 //! A caller that depends on policies learns whether a key exists only if it could use such a key.
-//! Otherwise it gets the same response as for a missing key. The other fixed roles may know which
-//! keys exist.
+//! Otherwise it gets the same response as for a missing key. It also learns that an alias is missing
+//! if it may create or list that alias. The other fixed roles may know which keys exist.
 
 mod access_request;
 mod action_checks;
@@ -27,6 +27,7 @@ use crate::{
         AuthenticatedCaller,
         entities::IamResource,
         iam::{can_be_partly_allowed, may_be_partly_allowed},
+        listing::may_create_or_list_alias,
         sessions::RoleWithTrust,
     },
     decision::{DecisionOutcome, DecisionReader, ReadOutcome},
@@ -265,7 +266,8 @@ fn is_about_keys(operation: Operation) -> bool {
 }
 
 /// Finds the key that a request names, and checks that the caller may perform the request on it. A
-/// missing key is reported as such only to a caller who could have used it.
+/// missing key is reported as such only to a caller who could have used it, and a missing alias also
+/// to one who may create or list it.
 pub(crate) fn permitted_key(
     reader: &mut DecisionReader<'_>,
     caller: &AuthenticatedCaller,
@@ -288,8 +290,20 @@ pub(crate) fn permitted_key(
     if fixed_role_decides_alone(caller, access_request.operation, target, &reader.drafts) {
         return Ok(Err(missing));
     }
-    let allowed = permit(reader, caller, access_request, target)?;
-    Ok(Err(allowed.err().map_or(missing, Refusal::for_missing_key)))
+    let Err(denial) = permit(reader, caller, access_request, target)? else {
+        return Ok(Err(missing));
+    };
+    // A right that rests on a key's tags never matches a missing key, so without this, "describe, or
+    // else create" would fail. A simulation explains only the action that it was asked about.
+    if let (Refusal::AliasNotFound, Refusal::NotAuthorised { .. }, Some(name)) =
+        (&missing, &denial, reference.alias())
+        && reader.ctx.cluster.is_migrated()
+        && reader.explanations.is_none()
+        && may_create_or_list_alias(reader, caller, name)?
+    {
+        return Ok(Err(missing));
+    }
+    Ok(Err(denial.for_missing_key()))
 }
 
 /// Checks whether the caller may perform an operation, on `key` if one is given. Returns a refusal

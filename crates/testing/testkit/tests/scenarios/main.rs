@@ -45,6 +45,7 @@ mod long_opentofu;
 mod long_outages;
 mod long_proxies;
 mod long_seal_model;
+mod missing_aliases;
 mod names;
 mod objects;
 mod production;
