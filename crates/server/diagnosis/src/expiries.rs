@@ -9,8 +9,8 @@ use strongroom_base::{
     limits::{EXPIRY_NOTICE_MS, OPERATORS_SEEN_MAX},
 };
 use strongroom_files::{FilePrivacy, OutputTarget, OverwritePolicy, read};
-use strongroom_model::{KeyTask, RowId, RowTable, TypedRow};
-use strongroom_node::{core::NodeCore, monitoring::warnings::Kind};
+use strongroom_model::{KeyTask, RowId, RowTable, TypedRow, material_expiry};
+use strongroom_node::{commit::internal_transactions::decide_on, core::NodeCore, monitoring::warnings::Kind};
 
 /// File in the data directory with the certificate expiry of each operator who has connected to
 /// this node, as a JSON object of Unix milliseconds. It may be deleted while the node is stopped.
@@ -32,6 +32,8 @@ pub(super) struct ExpiryScanner {
     certificates: BTreeMap<&'static str, BTreeMap<String, u64>>,
     /// The last scheduled task that was read.
     after: Option<Vec<u8>>,
+    /// The earliest expiry of material among the tasks up to `after`.
+    first_material_expiry: Option<UnixMillis>,
 }
 
 impl ExpiryScanner {
@@ -109,14 +111,26 @@ impl ExpiryScanner {
         let Ok(mut page) = page else { return };
         let until = core.clock.now().plus_ms(EXPIRY_NOTICE_MS);
         page.retain(|(id, _)| RowId::parse_due_time(id).is_some_and(|due| due <= until));
-        let first = page.iter().find_map(|(id, stored)| {
-            match secrets.row_cipher().decrypt_row(table, id, stored).ok()?.row {
-                TypedRow::Scheduled(due) if due.task == KeyTask::DeleteExpired => due.deletes_at(),
-                _ => None,
+        let mut first = self.first_material_expiry;
+        let mut goes_on = page.len() == TASKS_PER_SAMPLE;
+        for (id, stored) in &page {
+            let row = secrets.row_cipher().decrypt_row(table, id, stored).map(|found| found.row);
+            let Ok(TypedRow::Scheduled(scheduled)) = row else { continue };
+            // No material expires before the task of its key is due.
+            if first.is_some_and(|first| first <= scheduled.due) {
+                goes_on = false;
+                break;
             }
-        });
-        let goes_on = first.is_none() && page.len() == TASKS_PER_SAMPLE;
+            if scheduled.task != KeyTask::DeleteExpired {
+                continue;
+            }
+            // The task may be for the wrapping key of an unfinished import, whose expiry harms nobody.
+            let expiry = decide_on(core, &secrets, |ctx| material_expiry(ctx, scheduled.key));
+            let Ok(expiry) = expiry else { return };
+            first = first.into_iter().chain(expiry.filter(|expiry| *expiry <= until)).min();
+        }
         self.after = page.pop().map(|(id, _)| id).filter(|_| goes_on);
+        self.first_material_expiry = first.filter(|_| goes_on);
         if !goes_on {
             core.monitoring.warnings.set_expiry(Kind::MaterialExpiry, first);
         }

@@ -12,7 +12,7 @@ mod material;
 mod parameters;
 mod token;
 
-use strongroom_base::UnixMillis;
+use strongroom_base::{KeyId, UnixMillis};
 use strongroom_crypto::KeyMaterial;
 
 pub(crate) use expiry::{ExpiredImports, prepare_expired_import_deletion};
@@ -28,6 +28,7 @@ use crate::{
         rights::{AccessRequest, CheckedResource, permitted_key},
     },
     decision::{DecisionReader, DecisionWriter, or_return},
+    decision_context::DecisionContext,
     errors::Refusal,
     keys::{schedule::KeyChange, states::require_state},
     references::KeyReference,
@@ -70,16 +71,29 @@ pub(crate) fn with_import_state(key: &Key, imports: &KeyImports) -> Key {
         _ if complete => KeyState::Enabled,
         _ => KeyState::PendingImport,
     };
-    let material_expiries = imports.materials.iter().filter_map(|material| material.valid_to);
-    let material_expiries =
-        material_expiries.chain(key.restored_versions().iter().filter_map(|added| added.valid_to));
     let pending = imports.pending.iter().map(|pending| pending.valid_to);
     Key {
         state,
         valid_to: needed.iter().filter_map(|material| material.valid_to).min(),
-        next_expiry: material_expiries.chain(pending).min(),
+        next_expiry: pending.chain(first_material_expiry(key, imports)).min(),
         ..Key::clone(key)
     }
+}
+
+fn first_material_expiry(key: &Key, imports: &KeyImports) -> Option<UnixMillis> {
+    let imported = imports.materials.iter().filter_map(|material| material.valid_to);
+    imported.chain(key.restored_versions().iter().filter_map(|added| added.valid_to)).min()
+}
+
+/// Returns when the first of a key's imported materials expires. Unlike [`Key::next_expiry`], this
+/// ignores the wrapping keys of unfinished imports. Checks no access.
+pub fn material_expiry(
+    ctx: &DecisionContext<'_>,
+    key: KeyId,
+) -> Result<Option<UnixMillis>, ReadError> {
+    let (mut reader, row) = (DecisionReader::for_cluster(ctx), RowId::key(key));
+    let (key, imports) = (reader.find::<Key>(row)?, reader.find::<KeyImports>(row)?);
+    Ok(key.zip(imports).and_then(|(key, imports)| first_material_expiry(&key, &imports)))
 }
 
 /// Refuses a key whose imported material has expired by the cluster time `now`. The refusal is the

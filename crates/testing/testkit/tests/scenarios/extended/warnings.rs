@@ -107,6 +107,33 @@ async fn an_operator_s_certificate_is_announced_named_when_it_has_expired_and_re
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn only_material_is_announced_as_expiring_and_not_the_wrapping_key_of_an_import() {
+    use strongroom_wire::v1::KeySpec;
+    let cluster = Cluster::builder("material-expiry").nodes(1).serving().await.unwrap();
+    let token = cluster.init_secrets().administrator_token;
+    let (node, shell) = (cluster.node(1), CliRunner::new(&cluster, &token));
+    let mut keys = Vec::new();
+    for name in ["waiting", "imported"] {
+        let created = shell.run_json(&["key", "create", "--origin", "EXTERNAL"]).unwrap().output;
+        let key = created["key_metadata"]["key_id"].as_str().unwrap().to_owned();
+        shell.expect_output(&format!("key import-parameters {key} --out {name}"), 0, "");
+        keys.push(key);
+    }
+    // The unused wrapping keys of both expire tomorrow, which must not hide the material's date.
+    let end = (SystemTime::now() + DAY * 10).duration_since(SystemTime::UNIX_EPOCH).unwrap();
+    let end_ms = end.as_secs() * 1000;
+    let (by, spec) = (node.caller().with_token(&token), KeySpec::SymmetricDefault);
+    strongroom_testkit::fixture::import(&by, &keys[1], spec, &[1; 32], end_ms, false).await.unwrap();
+
+    node.wait_warning("material_expiry", true).await.unwrap();
+    let day = strongroom_model::utc_date(strongroom_base::UnixMillis(end_ms));
+    shell.expect_output("status", 0, &format!("imported key material expires on {day}"));
+    shell.expect_output(&format!("key delete-material {}", keys[1]), 0, "");
+    node.wait_warning("material_expiry", false).await.unwrap();
+    cluster.finish().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_certificates_of_nodes_and_fronts_are_announced() {
     let cluster = Cluster::builder("expiries").nodes(1).fixed_ports().certificate_days(20);
     let cluster = cluster.start().await.unwrap();
