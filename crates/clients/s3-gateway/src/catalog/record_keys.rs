@@ -2,10 +2,18 @@
 //!
 //! Each process generates one, and replaces it when the service-managed key is rotated. It caches
 //! those that it has unwrapped. Record keys decrypt no bodies.
+//!
+//! A cached key is used only while the cluster has recently released a key under the same version of
+//! the service-managed key. So a retirement takes effect within [`CONFIRMATION_LIFETIME`], at the
+//! cost of one call for each version in use, however many record keys there are.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU32, Ordering::Relaxed},
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering::Relaxed},
+    },
+    time::{Duration, Instant},
 };
 
 use parking_lot::Mutex;
@@ -23,6 +31,9 @@ use strongroom_crypto::BlobHeader;
 
 use super::SERVICE_KEY_ALIAS;
 
+/// How long the cached record keys of a key version are used before the cluster is asked again.
+const CONFIRMATION_LIFETIME: Duration = Duration::from_secs(30);
+
 /// The source of record keys. It always uses the service-managed key and its own encryption
 /// context, whatever an envelope says.
 pub(super) struct RecordKeys {
@@ -35,6 +46,8 @@ pub(super) struct RecordKeys {
     service_key_version: AtomicU32,
     /// The plaintext record keys by their wrapped form, so that reads rarely call the cluster.
     unwrapped_keys: Cache<Vec<u8>, Arc<EnvelopeDataKey>>,
+    /// For each version of the service-managed key, when the last successful call under it began.
+    confirmed_at: Mutex<BTreeMap<u32, Instant>>,
 }
 
 impl RecordKeys {
@@ -46,7 +59,20 @@ impl RecordKeys {
             process_key: Mutex::default(),
             service_key_version: AtomicU32::new(0),
             unwrapped_keys: Cache::new(RECORD_KEYS_MAX),
+            confirmed_at: Mutex::default(),
         }
+    }
+
+    /// Caches a key that the cluster has released in a call which began at `requested_at`.
+    fn remember(&self, blob: &[u8], data_key: &EnvelopeDataKey, requested_at: Instant) {
+        self.unwrapped_keys.insert(blob.to_vec(), Arc::new(copy_data_key(data_key)));
+        self.confirmed_at.lock().insert(wrapping_version(blob), requested_at);
+    }
+
+    /// Returns a cached key, unless its key version may have been retired meanwhile.
+    fn cached(&self, blob: &[u8]) -> Option<Arc<EnvelopeDataKey>> {
+        let confirmed_at = *self.confirmed_at.lock().get(&wrapping_version(blob))?;
+        self.unwrapped_keys.get(blob).filter(|_| confirmed_at.elapsed() < CONFIRMATION_LIFETIME)
     }
 
     pub(super) fn note_service_key_version(&self, version: u32) {
@@ -67,9 +93,10 @@ impl RecordKeys {
         // Call the cluster without the lock: with it, requests would time out one after another
         // while the cluster is unreachable.
         self.client.get_service_key(GetServiceKeyRequest { service: "s3".to_owned() }).await?;
+        let requested_at = Instant::now();
         let generated = Arc::new(self.client.new_data_key(SERVICE_KEY_ALIAS, &self.context).await?);
         let blob = &generated.wrapped.blob;
-        self.unwrapped_keys.insert(blob.clone(), Arc::new(copy_data_key(&generated.data_key)));
+        self.remember(blob, &generated.data_key, requested_at);
         // The new key shows the version more recently than `noted`, but a later note stays.
         let _ = self.service_key_version.compare_exchange(
             noted,
@@ -107,12 +134,13 @@ impl KeySource for RecordKeys {
         _: Option<&str>,
     ) -> Result<UnwrappedKey, UnwrapError> {
         let key_id = wrapping_key_name(blob);
-        if let Some(cached) = self.unwrapped_keys.get(blob) {
+        if let Some(cached) = self.cached(blob) {
             return Ok(UnwrappedKey { data_key: copy_data_key(&cached), key_id });
         }
+        let requested_at = Instant::now();
         let UnwrappedKey { data_key, .. } =
             self.client.unwrap_data_key(blob, &self.context, Some(SERVICE_KEY_ALIAS)).await?;
-        self.unwrapped_keys.insert(blob.to_vec(), Arc::new(copy_data_key(&data_key)));
+        self.remember(blob, &data_key, requested_at);
         Ok(UnwrappedKey { data_key, key_id })
     }
 }

@@ -135,7 +135,28 @@ async fn the_whole_store_is_read_after_a_rewrap_and_the_retirement_of_old_versio
 }
 
 mod extended {
+    use std::time::Duration;
+
     use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_running_gateway_learns_within_a_minute_that_its_records_are_retired() {
+        let site = Site::new("s3-retire-running", 1, "").await;
+        // The content needs no key of the cluster, so only the records can fail.
+        site.put("/data/a", Sse::Customer, b"content").await.unwrap();
+        let download = || site.client.download("/data/a", Sse::Customer);
+        assert_eq!(download().await.unwrap(), "content");
+        site.shell().expect_output("key rotate alias/strongroom/s3", 0, "");
+        site.shell().expect_output("key retire-versions alias/strongroom/s3", 0, "");
+
+        let refusal = wait::until("the gateway refuses", Duration::from_mins(1), || async {
+            download().await.err().ok_or_else(|| anyhow::anyhow!("it still reads the record"))
+        });
+        refused(Err::<(), _>(refusal.await.unwrap()), "400 KMS.KMSInvalidStateException");
+        site.shell().expect_output("key retire-versions alias/strongroom/s3 --before 1", 0, "");
+        assert_eq!(download().await.unwrap(), "content");
+        site.finish_with_gateway().await;
+    }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn swapped_and_changed_files_are_refused_and_a_sweep_takes_only_leftovers() {
