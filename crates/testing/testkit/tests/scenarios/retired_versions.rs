@@ -34,8 +34,9 @@ async fn a_retired_version_is_refused_everywhere_until_the_printed_command_undoe
     let of_key_store = call_key_store("encrypt", json!({ "plaintext": "b2xk" })).await.body;
 
     let retire = format!("key retire-versions {key}");
-    site.shell().expect_output(&format!("{retire} --before 2"), 1, "can't be retired");
+    site.shell().expect_output(&retire, 1, "the key was never rotated");
     site.shell().expect_output(&format!("key rotate {key}"), 0, "");
+    site.shell().expect_output(&format!("{retire} --before 3"), 1, "can't be retired");
     let new = user.encrypt(key, b"new", &[]).await.unwrap();
     let said = site.shell().expect_output(&retire, 0, "Version 1 was last used at");
     site.shell().expect_output(&format!("key rotations {key}"), 0, "RETIRED");
@@ -55,7 +56,10 @@ async fn a_retired_version_is_refused_everywhere_until_the_printed_command_undoe
     assert_eq!(call_key_store("decrypt", of_key_store).await.error(), "InvalidStateException");
 
     let (_, undo) = said.split_once("To undo this: strongroom ").unwrap();
-    site.shell().expect_output(undo.lines().next().unwrap(), 0, "decrypts with all its versions");
+    let undo = undo.lines().next().unwrap();
+    let said = site.shell().expect_output(undo, 0, "decrypts with all its versions");
+    assert!(said.contains("Version 1 was retired, and decrypts again"), "{said}");
+    assert!(!site.shell().expect_output(undo, 0, "").contains("decrypts again"));
     assert_eq!(user.decrypt(&old, &[]).await.unwrap(), b"old");
     site.finish().await;
 }

@@ -1,5 +1,7 @@
 //! `strongroom key retire-versions`: stops the old versions of a key from decrypting.
 
+use std::io::{self, IsTerminal as _};
+
 use anyhow::{Context as _, ensure};
 use clap::Args;
 use serde::Serialize;
@@ -9,8 +11,11 @@ use strongroom_client::{
 };
 
 use crate::{
-    connect::CommandSession, progress::await_change, times::time_text, workflows::all_pages,
+    connect::CommandSession, progress::await_change, shares::confirm_on_terminal, times::{time_text, unix_ms}, workflows::all_pages,
 };
+
+/// A version that was used within this many days may still be needed.
+const RECENT_USE_DAYS: u64 = 30;
 
 #[derive(Args)]
 #[command(after_help = "\
@@ -28,6 +33,9 @@ pub(crate) struct RetireArgs {
     /// current version]
     #[arg(long, value_name = "VERSION", value_parser = clap::value_parser!(u32).range(1..))]
     before: Option<u32>,
+    /// Do not ask on a terminal before retiring a version that was used in the last 30 days
+    #[arg(long)]
+    yes: bool,
 }
 
 /// The JSON output of `strongroom key retire-versions`.
@@ -43,6 +51,12 @@ pub(super) async fn run(args: RetireArgs, session: &CommandSession) -> anyhow::R
     let versions = list_versions(session, &args.key_id).await?;
     let current = versions.iter().find(|version| version.current);
     let current = current.context("the key has no material yet")?;
+    ensure!(
+        current.key_version > 1,
+        "the key was never rotated, and its only version can't be retired: run `strongroom key \
+         rotate {}` first, and re-encrypt your data",
+        current.key_id
+    );
     let lowest = args.before.unwrap_or(current.key_version);
     ensure!(
         lowest <= current.key_version,
@@ -53,8 +67,18 @@ pub(super) async fn run(args: RetireArgs, session: &CommandSession) -> anyhow::R
         .iter()
         .filter(|version| !version.retired && version.key_version < lowest)
         .collect();
-    for version in &newly_retired {
-        eprintln!("{}", last_use_line(version));
+    let last_uses = Vec::from_iter(newly_retired.iter().map(|version| last_use_line(version)));
+    last_uses.iter().for_each(|line| eprintln!("{line}"));
+    let now_ms = unix_ms();
+    let is_in_use = newly_retired.iter().any(|version| was_used_recently(version, now_ms));
+    // A script is not asked: it has just re-encrypted its data, which counts as a use.
+    if is_in_use && !args.yes && io::stdin().is_terminal() {
+        let question = format!(
+            "A version was used in the last {RECENT_USE_DAYS} days. Data that still needs it can't \
+             be decrypted afterwards. Retire it?"
+        );
+        let agrees = confirm_on_terminal(&last_uses, &question).context("can't ask: add --yes")?;
+        ensure!(agrees, "nothing was changed");
     }
 
     let request = RetireKeyVersionsRequest { key_id: args.key_id, min_decryption_version: lowest };
@@ -68,8 +92,13 @@ pub(super) async fn run(args: RetireArgs, session: &CommandSession) -> anyhow::R
     } else {
         output.print_text(format!("{arn} no longer decrypts with versions before {lowest}"))?;
     }
-    if let Some(KeyRotation { key_version, .. }) = newly_retired.first() {
-        eprintln!("To undo this: strongroom key retire-versions {arn} --before {key_version}");
+    for version in versions.iter().filter(|version| version.retired && version.key_version >= lowest) {
+        eprintln!("Version {} was retired, and decrypts again.", version.key_version);
+    }
+    let in_force = versions.iter().filter(|version| !version.retired);
+    let lowest_before = in_force.map(|version| version.key_version).min();
+    if let Some(before) = lowest_before.filter(|before| *before != lowest) {
+        eprintln!("To undo this: strongroom key retire-versions {arn} --before {before}");
     }
     if arn.contains("/mrk-") {
         eprintln!(
@@ -87,6 +116,12 @@ async fn list_versions(session: &CommandSession, key_id: &str) -> anyhow::Result
         marker: String::new(),
     };
     all_pages(session, "listing versions", request).await
+}
+
+fn was_used_recently(version: &KeyRotation, now_ms: u64) -> bool {
+    // The time is 0 if the audit event of the last use can't be read, so that use may be recent.
+    let is_recent = now_ms.saturating_sub(version.last_used_ms) < RECENT_USE_DAYS * 86_400_000;
+    version.use_count > 0 && (is_recent || version.last_used_ms == 0)
 }
 
 fn last_use_line(version: &KeyRotation) -> String {

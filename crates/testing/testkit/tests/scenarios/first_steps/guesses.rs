@@ -215,6 +215,24 @@ mod extended {
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    async fn a_terminal_asks_before_a_version_in_use_is_retired() {
+        run(r#"$ echo a | strongroom encrypt --key-id orders --out blob && strongroom key rotate orders
+        $ echo n | script -qec "strongroom key retire-versions orders" /dev/null # fails
+        Version 1 was last used
+        nothing was changed
+        $ strongroom decrypt --in blob
+        $ echo y | script -qec "strongroom key retire-versions orders" /dev/null
+        no longer decrypts
+        $ strongroom key retire-versions orders --before 1
+        $ echo n | script -qec "strongroom key retire-versions orders --yes" /dev/null
+        no longer decrypts
+        $ strongroom key rotate orders
+        $ echo n | script -qec "strongroom key retire-versions orders" /dev/null
+        Version 2 was never used"#)
+        .await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
     async fn events_fit_a_terminal_and_stay_whole_in_a_pipe() {
         run(r#"$ strongroom data-key --key-id orders --without-plaintext --context long=$(printf %0300d 7)
         $ for width in 40 80 200; do NO_COLOR=1 script -qec "stty cols $width rows 50; strongroom audit list" /dev/null > $width; test $(LC_ALL=C.UTF-8 wc -L < $width) -le $width; done
