@@ -47,9 +47,11 @@ pub enum RegionSyncError {
     /// The other region refused the request, or can't be reached.
     #[error("the other region: {0}")]
     Remote(#[from] strongroom_client::Error),
-    /// The other region sent no usable public key, or is no longer a region of this key.
-    #[error("the other region sent no usable public key, or is no region of this key any more")]
+    #[error("the other region sent no usable public key")]
     UnusableResponse,
+    /// A concurrent change in this cluster has left nothing to send.
+    #[error("this cluster has meanwhile deleted the key, or forgotten that region for it")]
+    NoLongerReplicated,
     /// The other region has a newer version of the key than this one.
     #[error(
         "the other region has a newer version of this key: this cluster was put back to an old backup, or that region \
@@ -83,6 +85,7 @@ impl RegionSyncError {
             Self::Remote(error) => error.is_surely_not_executed(),
             Self::NotConfigured | Self::File { .. } | Self::Sealed => true,
             Self::UnusableResponse
+            | Self::NoLongerReplicated
             | Self::Behind
             | Self::Diverged
             | Self::Held
@@ -168,7 +171,7 @@ pub async fn sync_key_to_region(
     let configured = find_region_config(core, region)?;
     let client = Client::new(&client_config(configured)?);
     let client = client.map_err(|error| region_file_error(&configured.ca, error.to_string()))?;
-    let mut last_error = RegionSyncError::UnusableResponse;
+    let mut last_error = RegionSyncError::NotConfigured;
     for node in client.nodes() {
         match sync_key_via_node(core, key, region, replica, node).await {
             Err(RegionSyncError::Remote(error)) if error.is_surely_not_executed() => {
@@ -287,6 +290,10 @@ async fn prepare_sync_message(
                     prepared_sync = Some(Err(RegionSyncError::Held));
                     None
                 }
+                Some(SyncPlan::UnusablePublicKey) => {
+                    prepared_sync = Some(Err(RegionSyncError::UnusableResponse));
+                    None
+                }
                 None => None,
             })
         })
@@ -303,7 +310,7 @@ async fn prepare_sync_message(
                 }
             }
             (None, Some(prepared_sync)) => return prepared_sync,
-            (None, None) => return Err(RegionSyncError::UnusableResponse),
+            (None, None) => return Err(RegionSyncError::NoLongerReplicated),
             (Some(TransactionVerdict::Admitted), Some(message))
                 if core.lifecycle.may_release(generation) =>
             {

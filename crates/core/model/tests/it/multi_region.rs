@@ -144,6 +144,7 @@ impl Site {
                 return Ok(());
             }
             SyncPlan::MaterialHeld => panic!("these regions hold no material"),
+            SyncPlan::UnusablePublicKey => panic!("these regions send valid public keys"),
             SyncPlan::KeyDeleted => {
                 let told = sync_generation(&self.world.now.context(), key).unwrap();
                 self.note(key, &region, SyncResponse::KeyDeleted(told));

@@ -71,6 +71,8 @@ pub enum SyncPlan {
     Diverged,
     /// Nothing can be sent yet, because a version is still waiting for continuous backup.
     MaterialHeld,
+    /// Nothing can be encrypted for the public key that the region has sent.
+    UnusablePublicKey,
 }
 
 /// Returns the generation of a multi-Region key's shared properties in this region, or 0 if there
@@ -165,7 +167,7 @@ pub fn prepare_sync(
     let nonces = Nonces::generate(&mut entropy);
     let payload = join_length_prefixed(&materials);
     let encrypted = wrap_for_transfer(recipient.public_key, nonces, &metadata, payload.expose());
-    let Ok(material) = encrypted else { return Ok(None) };
+    let Ok(material) = encrypted else { return Ok(Some(SyncPlan::UnusablePublicKey)) };
     let event = EventDraft::by_cluster(Operation::SynchronizeMultiRegionKey)
         .key(Some(key.id))
         .parameter(REGION_PARAMETER, recipient.region);
