@@ -9,6 +9,7 @@ pub mod access_key_uses;
 pub mod audit;
 pub mod backup;
 pub mod certificate_list;
+pub mod cluster_time;
 pub mod erasure;
 pub mod expired_tokens;
 pub mod journal;
@@ -18,7 +19,6 @@ pub(crate) mod pace;
 pub mod regions;
 pub mod rewrite;
 pub mod schedule;
-pub mod time_ahead;
 
 /// Returns the time that has passed in any case, by which something old may be erased: the earlier
 /// of cluster time and the members' clocks. It is 0 while those are unknown, or a leap is pending.

@@ -19,7 +19,7 @@ use anyhow::{Context as _, bail};
 use strongroom_diagnosis::{elections, events, readiness, samples};
 use strongroom_jobs::{
     access_key_uses, audit, backup, certificate_list, erasure, expired_tokens, journal, merge,
-    regions, rewrite, schedule, time_ahead,
+    regions, rewrite, schedule, cluster_time,
 };
 use strongroom_net::AcceptorStats;
 pub use strongroom_node::{run_if_pkcs11_helper, version};
@@ -250,7 +250,7 @@ fn spawn_background_tasks(node: &Arc<RunningNode>, certificates: Arc<strongroom_
     node.spawn(speed::watch(Arc::clone(core)));
     node.spawn(events::watch(Arc::clone(core)));
     node.spawn(installation::watch(Arc::clone(core)));
-    node.spawn(time_ahead::watch(Arc::clone(core)));
+    node.spawn(cluster_time::watch(Arc::clone(core)));
     node.spawn(readiness::confirm_leader_periodically(Arc::clone(core)));
     node.spawn(key_index::run(Arc::clone(core)));
     node.spawn(parsed_keys::expire(Arc::clone(&core.replica.rows)));

@@ -32,7 +32,7 @@ pub async fn stop(node: Arc<RunningNode>) {
     let deadline = Instant::now() + time_limit;
     tracing::info!("shutting down");
     core.draining.send_replace(true);
-    strongroom_jobs::time_ahead::commit_time(&core, time_limit / 20).await;
+    strongroom_jobs::cluster_time::commit_time(&core, time_limit / 20).await;
     hand_over_leadership(&node, deadline).await;
     node.stop_serving_clients.cancel();
     let drained = Instant::now() + time_limit / 3;
