@@ -165,5 +165,12 @@ async fn compared(
     stand.use_keys(keys.into());
     let mut comparisons = [Comparison::new(stand.target(Call::DataKey), IN_FLIGHT)];
     draw(&stand.limit(), &mut comparisons, &slices.wanted(), Instant::now() + time).await?;
-    Ok(comparisons[0].kept(&slices.tolerance()))
+    let kept = comparisons[0].kept(&slices.tolerance());
+    anyhow::ensure!(
+        !kept.is_empty(),
+        "other processes or the hypervisor disturbed every round of {} s, so there is no rate: raise \
+         --key-seconds, or --foreign-max and --stolen-max",
+        time.as_secs()
+    );
+    Ok(kept)
 }
