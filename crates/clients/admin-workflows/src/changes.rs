@@ -18,8 +18,8 @@ pub struct PendingChangeDescription {
     pub title: String,
     /// The name and value of each part of the change, except its policy document.
     pub parts: Vec<(String, String)>,
-    /// The whole policy document as a diff. A line begins with `+` if it is added, with `-` if it
-    /// is removed, and otherwise with a space.
+    /// The policy document as a diff, without the unchanged statements of a long one. A line begins
+    /// with `+` if it is added, with `-` if it is removed, and otherwise with a space.
     pub diff: Vec<String>,
     /// The steps, if the change is a plan.
     pub steps: Vec<PendingChangeDescription>,
@@ -113,6 +113,12 @@ async fn describe_one<C: Calls>(calls: &C, change: &PendingChange) -> PendingCha
             Ok(Some(given)),
             Some(Op::AttachPolicy | Op::DetachPolicy | Op::SetPermissionsBoundary),
         ) => diff(&given, &given),
+        (Ok(Some(current)), _)
+            if let Some((shortened, count)) = diff_of_changed_statements(&current, proposed) =>
+        {
+            parts.push(("unchanged statements".to_owned(), format!("{count}, which are not shown")));
+            shortened
+        }
         (Ok(current), _) => diff(&current.unwrap_or_default(), proposed),
         (Err(_), _) => {
             parts.push((
@@ -188,9 +194,48 @@ pub fn diff(current: &str, proposed: &str) -> Vec<String> {
     diff.iter_all_changes().map(|it| format!("{}{}", it.tag(), it.value().trim_end())).collect()
 }
 
+/// Returns the diff of two long policies without the statements that both have, and their number.
+/// Returns `None` if the whole documents should be shown.
+///
+/// A changed statement stays whole: a line means nothing without its effect and its conditions.
+fn diff_of_changed_statements(current: &str, proposed: &str) -> Option<(Vec<String>, usize)> {
+    /// An approver finds the change among this many further statements.
+    const UNCHANGED_SHOWN_MAX: usize = 3;
+    let mut current: Value = serde_json::from_str(current).ok()?;
+    let mut proposed: Value = serde_json::from_str(proposed).ok()?;
+    // The version decides what the variables in every statement mean.
+    if current.get("Version") != proposed.get("Version") {
+        return None;
+    }
+    let before = current.get_mut("Statement")?.as_array_mut()?;
+    let after = proposed.get_mut("Statement")?.as_array_mut()?;
+    let unchanged = Vec::from_iter(before.extract_if(.., |statement| after.contains(statement)));
+    after.retain(|statement| !unchanged.contains(statement));
+    let is_worth_it = unchanged.len() > UNCHANGED_SHOWN_MAX && before.len() + after.len() > 0;
+    is_worth_it.then(|| (diff(&current.to_string(), &proposed.to_string()), unchanged.len()))
+}
+
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
+
+    #[test]
+    fn a_long_policy_shows_only_its_changed_statements_and_those_whole() {
+        let policy = |actions: &[&str]| {
+            let statement = |action| json!({ "Effect": "Deny", "Action": action });
+            json!({ "Statement": Vec::from_iter(actions.iter().map(statement)) }).to_string()
+        };
+        let current = policy(&["a", "b", "old", "c", "d"]);
+        let shortened = diff_of_changed_statements(&current, &policy(&["d", "new", "a", "b", "c"]));
+        assert_eq!(shortened, Some((diff(&policy(&["old"]), &policy(&["new"])), 4)));
+
+        let of_other_version = current.replacen('{', r#"{"Version":"2012-10-17","#, 1);
+        for proposed in [policy(&["a", "b", "c"]), current.clone(), of_other_version.replace("old", "new"), String::new()] {
+            assert_eq!(diff_of_changed_statements(&current, &proposed), None, "{proposed}");
+        }
+    }
 
     #[test]
     fn a_title_has_the_values_as_text() {
