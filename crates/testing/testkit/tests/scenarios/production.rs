@@ -113,10 +113,10 @@ mod extended {
         has_risks(&auditor, "open", open).await;
         let piped =
             String::from_utf8(root.command(&["doctor"]).unwrap().output().unwrap().stdout).unwrap();
-        assert!(
-            piped.lines().all(|line| ["ok   ", "FIX  ", "     "].contains(&&line[..5])),
-            "{piped}"
-        );
+        // A report that is saved to a file is whole.
+        for start in ["SERVING", "ok   seal", "RISK backups: "] {
+            assert!(piped.lines().any(|line| line.starts_with(start)), "{start}: {piped}");
+        }
         assert_eq!(
             report(&root)["findings"]
                 .as_array()

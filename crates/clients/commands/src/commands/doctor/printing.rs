@@ -45,12 +45,8 @@ pub(super) fn print_doctor_report(
         lines.iter().try_for_each(|line| output.print_wrapped(printable(line)))
     };
     if !output.is_terminal() && !production {
-        let note =
-            |lines: Vec<String>| lines.iter().for_each(|line| eprintln!("{}", printable(line)));
-        note(verdict_lines(report));
-        say(format_findings(report).into_iter().flat_map(|(_, lines)| lines).collect())?;
-        note(format_risks(report));
-        return Ok(());
+        let findings = format_findings(report).into_iter().flat_map(|(_, lines)| lines).collect();
+        return say([verdict_lines(report), findings, format_risks(report)].concat());
     }
     let mut fixes = format_findings(report);
     fixes.retain(|(finding, _)| !finding.advice.is_empty());
