@@ -12,6 +12,8 @@ pub enum ErrorCause {
     KmipObjects,
     /// The policy exists, but not this version.
     NoSuchVersion,
+    /// The request needs an operator's certificate, which the caller has not presented.
+    OperatorCertificate,
     /// An administrator would remove their own rights.
     OwnRights,
     /// The server's certificate, or another certificate in its chain, has expired.
@@ -24,11 +26,12 @@ impl ErrorCause {
     /// The key under which an error's metadata contains the cause.
     pub const FIELD: &str = "cause";
 
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 8] = [
         Self::InvalidPrincipal,
         Self::KeyPolicyLockout,
         Self::KmipObjects,
         Self::NoSuchVersion,
+        Self::OperatorCertificate,
         Self::OwnRights,
         Self::ServerCertificateExpired,
         Self::ServerIsFront,
@@ -43,6 +46,7 @@ impl ErrorCause {
             Self::KeyPolicyLockout => "key_policy_lockout",
             Self::KmipObjects => "kmip_objects",
             Self::NoSuchVersion => "no_such_version",
+            Self::OperatorCertificate => "operator_certificate",
             Self::OwnRights => "own_rights",
             Self::ServerCertificateExpired => "server_certificate_expired",
             Self::ServerIsFront => "server_is_front",

@@ -54,7 +54,9 @@ pub enum TokenError {
     /// The token is for another audience.
     #[error("the token is for another audience: add its claim aud to the provider's audiences")]
     Audience,
-    /// A required claim is missing or malformed, or the issuer is not the expected one.
+    #[error("the token is from another issuer: its claim iss must be exactly the provider's URL")]
+    Issuer,
+    /// A required claim is missing or malformed.
     #[error("the token must have the claims iss, sub, aud and exp")]
     Claims,
     #[error("the token has expired")]
@@ -110,7 +112,10 @@ fn check_claims(
     let (Some(issuer), Some(subject)) = (text("iss"), text("sub")) else {
         return Err(TokenError::Claims);
     };
-    if issuer != expected.issuer || subject.is_empty() {
+    if issuer != expected.issuer {
+        return Err(TokenError::Issuer);
+    }
+    if subject.is_empty() {
         return Err(TokenError::Claims);
     }
     let audiences = claims.get("aud").map(claim_values).unwrap_or_default();

@@ -36,9 +36,15 @@ pub(super) fn hint_for_error(error: &Error, had_no_token: bool) -> Option<&'stat
         }
         Reason::NoServingNode => "start or unseal the nodes that the message names",
         Reason::NotThroughAFront => "give the nodes' own addresses with --address",
-        Reason::Sealed => "the holders of shares unseal each node with `strongroom unseal`",
-        Reason::Uninitialised => {
+        Reason::Sealed if error_metadata_value(error, "state") != Some("uninitialised") => {
+            "the holders of shares unseal each node with `strongroom unseal`"
+        }
+        Reason::Sealed | Reason::Uninitialised => {
             "form the cluster with `strongroom init`, or replace a lost one with `strongroom backup restore`"
+        }
+        Reason::AccessDenied if cause == Some(ErrorCause::OperatorCertificate) => {
+            "give an operator's certificate with --cert and --key, or with a profile that has one, such \
+             as `--profile operator`"
         }
         Reason::Overloaded => "try again later, or ask another node",
         Reason::NoQuorum => {

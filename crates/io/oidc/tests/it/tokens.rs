@@ -86,7 +86,7 @@ fn tokens_that_say_something_else_are_refused() {
     let provider = Provider::new("k1");
     let keys = provider.keys();
     for (claims, problem) in [
-        (with("iss", json!("https://id.example.com/cluster/")), TokenError::Claims),
+        (with("iss", json!("https://id.example.com/cluster/")), TokenError::Issuer),
         (with("iss", json!([ISSUER])), TokenError::Claims),
         (with("iss", Value::Null), TokenError::Claims),
         (with("sub", Value::Null), TokenError::Claims),

@@ -50,7 +50,7 @@ impl BackupService {
         let (core, node) = (&self.core, facts::node(self.core.node));
         if caller.operator_name().is_none() {
             if caller.credentials.is_none() {
-                return Err(errors::denied(
+                return Err(errors::not_an_operator(
                     "this call needs an operator's certificate from the cluster's CA, or an \
                      administrator's token",
                 ));
@@ -76,7 +76,7 @@ impl BackupService {
 /// Requires an operator's certificate, as a restore does.
 fn require_operator(caller: &UnverifiedCaller) -> Result<(), Status> {
     if caller.operator_name().is_none() {
-        return Err(errors::denied(
+        return Err(errors::not_an_operator(
             "a restore needs an operator's certificate of the cluster's CA",
         ));
     }

@@ -67,7 +67,7 @@ impl SealService {
             return Ok(());
         }
         if caller.credentials.is_none() {
-            return Err(errors::denied(
+            return Err(errors::not_an_operator(
                 "this call needs an operator's certificate from the cluster's CA, or an \
                  administrator's token",
             ));
@@ -319,7 +319,7 @@ impl<T> Drop for WipedOnDrop<T> {
 /// Fails unless the caller has an operator's certificate.
 pub(super) fn require_operator_certificate(caller: &UnverifiedCaller) -> Result<(), Status> {
     if caller.operator_name().is_none() {
-        return Err(errors::denied(
+        return Err(errors::not_an_operator(
             "this call needs an operator's certificate of the cluster's CA",
         ));
     }
@@ -385,7 +385,7 @@ impl SealService {
     ) -> Result<v1::InitResponse, HandlerError> {
         if caller.operator_name().is_none() {
             return Err(
-                errors::denied("init needs an operator's certificate of the cluster's CA").into()
+                errors::not_an_operator("init needs an operator's certificate of the cluster's CA").into()
             );
         }
         Ok(init::init(&self.core, &caller, request).await?)
@@ -466,7 +466,7 @@ impl SealService {
         request: v1::BeginEmergencyAccessRequest,
     ) -> Result<v1::BeginEmergencyAccessResponse, HandlerError> {
         if caller.operator_name().is_none() {
-            return Err(errors::denied(
+            return Err(errors::not_an_operator(
                 "emergency access needs an operator's certificate of the cluster's CA",
             )
             .into());
@@ -495,7 +495,7 @@ impl SealService {
         mut request: v1::BeginRekeyRequest,
     ) -> Result<v1::BeginRekeyResponse, HandlerError> {
         if caller.operator_name().is_none() {
-            return Err(errors::denied(
+            return Err(errors::not_an_operator(
                 "a rekey needs an operator's certificate of the cluster's CA",
             )
             .into());

@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use strongroom_audit::Reason;
 use strongroom_model::{Refusal, RefusalClass};
+use strongroom_operations::ErrorCause;
 pub use strongroom_server_common::statuses::invalid_argument;
 use strongroom_server_common::statuses::{self, RETRY_SOON, error_status, status_without_metadata};
 use tonic::{Code, Status};
@@ -281,6 +282,13 @@ pub(crate) fn already_exists(reason: Reason, message: impl Into<String>) -> Stat
 #[must_use]
 pub fn denied(message: &'static str) -> Status {
     status_without_metadata(Code::PermissionDenied, Reason::AccessDenied, message, None)
+}
+
+/// Returns the denial for a caller who lacks an operator's certificate.
+#[must_use]
+pub fn not_an_operator(message: &'static str) -> Status {
+    let cause = [(ErrorCause::FIELD, ErrorCause::OperatorCertificate.name().to_owned())];
+    error_status(Code::PermissionDenied, Reason::AccessDenied, message.to_owned(), cause, None)
 }
 
 /// Returns the error for a revoked certificate of the caller or its front.

@@ -86,6 +86,10 @@ async fn without_an_operators_certificate_there_is_no_init() {
     for node in cluster.nodes() {
         assert_eq!(node.status().await.unwrap().seal.state, "uninitialised");
     }
+    // No share exists yet, so the advice must not be to unseal.
+    let shell = strongroom_testkit::fixture::CliRunner::new(&cluster, "AKIAIOSFODNN7EXAMPLE.a");
+    let said = shell.expect_output("key list", 1, "form the cluster with `strongroom init`");
+    assert!(!said.contains("strongroom unseal"), "{said}");
     cluster.finish().await.unwrap();
 }
 

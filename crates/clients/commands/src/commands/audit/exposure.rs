@@ -182,10 +182,13 @@ fn print_exposure_report(output: Output, report: &ExposureReport) -> anyhow::Res
          The results of the key operations above stay exposed: see docs/incident-response.md, step 5."
     } else if report.clean {
         "\nNo command is left to run.\nThe report is clean."
-    } else if report.commands.is_empty() {
-        "\nThe report is not clean: a person must settle the rest."
-    } else {
+    } else if !report.commands.is_empty() {
         "\nTo revoke what is still valid:"
+    } else if !report.open.is_empty() {
+        "\nThe report is not clean, because changes are open."
+    } else {
+        "\nNo command is left to run.\n\
+         The report is not clean, because it can't cover everything. Check by hand what the warnings name."
     })
 }
 

@@ -77,8 +77,8 @@ fn restore_gap(
     } else {
         format!(
             "the cluster was restored at event {sequence}: calls that are newer than its backup can be \
-             missing. Those that were archived are in `strongroom audit list --lost-history {history}`. \
-             If the backups of that history go further, restore them into a separate cluster"
+             missing. If the backups of the history {history} go further, restore them into a separate \
+             cluster"
         )
     };
     Ok(AuditGap {

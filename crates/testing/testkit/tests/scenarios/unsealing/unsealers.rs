@@ -38,7 +38,7 @@ mod extended {
         let site = Site::new("key-file", &["file"]).await;
         let path = site.keys.path().join("file");
         // No single person gives the root key away.
-        site.as_administrator("unsealer add file", 1, "operator's certificate");
+        site.as_administrator("unsealer add file", 1, "`--profile operator`");
         let enter = site.begins("unsealer add file", "has all keys without a share");
         site.says(&format!("{enter} --share-file share-1"), 0, "1 of 2");
         site.says(&format!("{enter} --share-file share-1"), 1, "SHARE_REPEATED");
