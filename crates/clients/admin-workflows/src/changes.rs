@@ -116,7 +116,8 @@ async fn describe_one<C: Calls>(calls: &C, change: &PendingChange) -> PendingCha
         (Ok(Some(current)), _)
             if let Some((shortened, count)) = diff_of_changed_statements(&current, proposed) =>
         {
-            parts.push(("unchanged statements".to_owned(), format!("{count}, which are not shown")));
+            parts
+                .push(("unchanged statements".to_owned(), format!("{count}, which are not shown")));
             shortened
         }
         (Ok(current), _) => diff(&current.unwrap_or_default(), proposed),
@@ -232,7 +233,12 @@ mod tests {
         assert_eq!(shortened, Some((diff(&policy(&["old"]), &policy(&["new"])), 4)));
 
         let of_other_version = current.replacen('{', r#"{"Version":"2012-10-17","#, 1);
-        for proposed in [policy(&["a", "b", "c"]), current.clone(), of_other_version.replace("old", "new"), String::new()] {
+        for proposed in [
+            policy(&["a", "b", "c"]),
+            current.clone(),
+            of_other_version.replace("old", "new"),
+            String::new(),
+        ] {
             assert_eq!(diff_of_changed_statements(&current, &proposed), None, "{proposed}");
         }
     }

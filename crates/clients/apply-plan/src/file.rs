@@ -58,6 +58,9 @@ pub struct File {
     /// TOML comments don't affect it.
     #[serde(skip)]
     pub digest: String,
+    /// Whether a development server applies the file, and so creates keys with its ids and material.
+    #[serde(skip)]
+    pub is_for_development: bool,
 }
 
 /// A policy, key set or CA certificate in an apply file: a table, inline JSON or PEM text, or the
@@ -114,7 +117,7 @@ pub(crate) struct Key {
     pub(crate) tags: Option<TagMap>,
     /// The key policy that `strongroom apply` sets.
     pub(crate) policy: Option<DocumentSource>,
-    /// A predetermined key id in an apply file, which only a development server accepts.
+    /// The id that the key must have. Only a development server creates a key with a given id.
     pub(crate) id: Option<String>,
     /// Predetermined key material in an apply file, as base64 or PEM, which only a development
     /// server accepts.
@@ -137,20 +140,14 @@ impl Key {
         ))
     }
 
+    pub(crate) fn key_id(&self) -> anyhow::Result<Option<KeyId>> {
+        self.id.as_ref().map(|id| id.parse().ok().context("its id must be a UUID")).transpose()
+    }
+
     /// Parses and validates the predetermined id and key material that an apply file gives a key on
     /// a development server.
     pub(crate) fn fixed_id_and_material(&self) -> anyhow::Result<FixedKey> {
-        let id = self
-            .id
-            .as_ref()
-            .map(|id| id.parse().ok().context("its id must be a UUID"))
-            .transpose()?;
-        ensure!(
-            self.id
-                .as_ref()
-                .is_none_or(|id| id.starts_with("mrk-") == (self.multi_region == Some(true))),
-            "the id of a key begins with mrk- exactly if it has multi_region"
-        );
+        let id = self.key_id()?;
         let Some(material) = &self.material else { return Ok((id, None)) };
         let number = (self.spec_and_usage()?.0 as u32).max(KeySpec::SymmetricDefault as u32);
         let spec =
@@ -463,15 +460,14 @@ impl File {
         Ok(self)
     }
 
-    /// Refuses a file that sets a key's `id` or `material`, which only a development server
-    /// accepts.
-    pub fn refuse_fixed_keys(&self) -> anyhow::Result<()> {
-        match self.keys.iter().find(|(_, key)| key.id.is_some() || key.material.is_some()) {
-            Some((name, _)) => Err(anyhow!(
-                "key {name}: only `strongroom dev --apply` takes `id` and `material`. A cluster makes its own, or see \
+    /// Refuses a file that sets a key's `material`, unless a development server applies it.
+    pub fn refuse_fixed_material(&self) -> anyhow::Result<()> {
+        match self.keys.iter().find(|(_, key)| key.material.is_some()) {
+            Some((name, _)) if !self.is_for_development => Err(anyhow!(
+                "key {name}: only `strongroom dev --apply` takes `material`. A cluster makes its own, or see \
                  `strongroom key import --help`"
             )),
-            None => Ok(()),
+            _ => Ok(()),
         }
     }
 
@@ -511,6 +507,11 @@ impl File {
         for (name, key) in &self.keys {
             let (id, material) =
                 key.fixed_id_and_material().with_context(|| format!("key {name}"))?;
+            let is_multi_region = key.multi_region == Some(true);
+            ensure!(
+                key.id.as_ref().is_none_or(|id| id.starts_with("mrk-") == is_multi_region),
+                "key {name}: the id of a key begins with mrk- exactly if it has multi_region"
+            );
             ensure!(id.is_none_or(|id| ids.insert(id)), "key {name} has the id of another one");
             fixed.insert(client_token_prefix(name), (id, material));
         }

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use anyhow::{Context as _, ensure};
 use futures::StreamExt as _;
 use strongroom_admin_workflows::{pages::list_all, teams, v1::*};
-use strongroom_base::KeyId;
 
 use crate::{
     Action, ApplyHost, ApplyPlan,
     differences::{canonical_json, changed_value, tag_difference, tags_text},
     file::{Key, client_token_prefix, full_alias_name},
+    key_identity::{IdentifiedKey, key_of_entry, key_outside_file},
     reads::{find, read_in_groups},
 };
 
@@ -58,13 +58,8 @@ impl ExistingKey {
         (name, key): (&str, &Key),
         is_for_team: bool,
     ) -> anyhow::Result<Option<Self>> {
-        let by_alias = describe_key_if_exists(host, full_alias_name(name)).await?;
-        let has_alias = by_alias.is_some();
-        let found = match (by_alias, &key.id) {
-            (None, Some(id)) => describe_key_if_exists(host, id.clone()).await?,
-            (found, _) => found,
-        };
-        let Some(metadata) = found else { return Ok(None) };
+        let found = key_of_entry(host, name, key).await?;
+        let Some(IdentifiedKey { metadata, has_alias }) = found else { return Ok(None) };
         let key_id = || metadata.key_id.clone();
         let (mut tags, mut policy, mut rotation_days, mut grants) = Default::default();
         if key.tags.is_some() || is_for_team {
@@ -96,7 +91,7 @@ async fn check_immutable_properties(
     key: &Key,
     current: &KeyMetadata,
 ) -> anyhow::Result<()> {
-    let ((spec, usage), (id, material)) = (key.spec_and_usage()?, key.fixed_id_and_material()?);
+    let ((spec, usage), (_, material)) = (key.spec_and_usage()?, key.fixed_id_and_material()?);
     let is_same_material = match material {
         // A key that is waiting for imported material has no material to compare.
         Some(material) if !current.current_key_material_id.is_empty() => {
@@ -108,7 +103,6 @@ async fn check_immutable_properties(
         ("spec", [KeySpec::Unspecified, current.key_spec()].contains(&spec)),
         ("usage", [KeyUsage::Unspecified, current.key_usage()].contains(&usage)),
         ("multi_region", key.multi_region.is_none_or(|it| it == current.multi_region)),
-        ("id", id.is_none_or(|it| it.to_string() == current.key_id)),
         ("material", is_same_material),
     ] {
         ensure!(
@@ -175,6 +169,9 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
                 ensure!(!is_changed && !is_other_changed, advice);
                 self.host.warn(&advice);
             }
+            if let PlannedKey::Existing(key_id) = &id {
+                self.existing_key_ids.insert(name.as_str(), key_id.clone());
+            }
             ids.insert(full_alias_name(name), id);
         }
         for (name, target) in &file.aliases {
@@ -187,10 +184,7 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
                     file.aliases.keys().all(|other| full_alias_name(other) != alias),
                     "it must name a key, not another alias of the file"
                 );
-                let is_id = target.starts_with("arn:") || target.parse::<KeyId>().is_ok();
-                let key = describe_key_if_exists(host, if is_id { target.clone() } else { alias });
-                let missing = format!("neither the file nor the cluster has the key {target}");
-                PlannedKey::Existing(key.await?.context(missing)?.key_id)
+                PlannedKey::Existing(key_outside_file(host, target).await?)
             };
             let current = describe_key_if_exists(host, full_alias_name(name)).await?;
             if let PlannedKey::Existing(key_id) = &id {
@@ -206,6 +200,11 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
 
     /// Plans the creation of a key that the cluster lacks.
     async fn plan_new_key(&mut self, name: &str, key: &Key) -> anyhow::Result<PlannedKey> {
+        ensure!(
+            key.id.is_none() || self.file.is_for_development,
+            "the cluster has no key with its id, and only `strongroom dev --apply` creates a key \
+             with a given id: correct it, or remove it to get a new key"
+        );
         let (spec, usage) = key.spec_and_usage()?;
         let is_symmetric = matches!(spec, KeySpec::Unspecified | KeySpec::SymmetricDefault);
         ensure!(is_symmetric || usage != KeyUsage::Unspecified, "its spec needs a usage");

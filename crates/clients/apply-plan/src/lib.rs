@@ -10,6 +10,7 @@ mod checks;
 mod differences;
 mod file;
 mod grants;
+mod key_identity;
 mod keys;
 mod plan;
 mod principals;

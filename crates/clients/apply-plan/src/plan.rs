@@ -1,6 +1,6 @@
 //! The plan for an apply file, and the order in which its parts are planned.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context as _;
 use strongroom_admin_workflows::{Calls, changes, unmatched, v1::*};
@@ -40,6 +40,8 @@ pub struct ApplyPlan<'a, H> {
     pub(crate) new_principals: BTreeSet<String>,
     /// The grantees of the file that are known to exist, or that the caller may not read.
     pub(crate) checked_grantees: BTreeSet<&'a str>,
+    /// The id of each key of the file that the cluster has, by the name of its entry.
+    pub(crate) existing_key_ids: BTreeMap<&'a str, String>,
     /// Whether the name of any deleted user or role may be used again (`--reuse-name`).
     pub(crate) reuses_names: bool,
     /// The team for which the file is applied.
@@ -64,6 +66,7 @@ impl<'a, H: ApplyHost> ApplyPlan<'a, H> {
     ///
     /// Fails at the first part of the file that can't be applied.
     pub async fn build(file: &'a File, host: &'a H, reuses_names: bool) -> anyhow::Result<Self> {
+        file.refuse_fixed_material()?;
         check_file(file).context("nothing was changed")?;
         let mut plan = Self {
             host,
@@ -73,6 +76,7 @@ impl<'a, H: ApplyHost> ApplyPlan<'a, H> {
             caller: host.call(WhoAmIRequest {}).await?,
             new_principals: BTreeSet::new(),
             checked_grantees: BTreeSet::new(),
+            existing_key_ids: BTreeMap::new(),
             reuses_names,
             team: validate_team_file(file, host).await.context("nothing was changed")?,
             known_teams: None,

@@ -336,6 +336,9 @@ pub enum Refusal {
     /// The alias does not exist in this account and region.
     #[error("the alias does not exist")]
     AliasNotFound,
+    /// The alias does not exist, but has named a key that still does. Only `DescribeKey` says so.
+    #[error("the alias does not exist: it was deleted")]
+    AliasDeleted { key: KeyId },
     #[error("the alias already exists: update it, or delete it first")]
     AliasExists,
     /// An alias can be moved only to a key of the same type and usage.

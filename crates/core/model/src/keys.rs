@@ -1,5 +1,6 @@
 //! Keys and their life cycle, with one module for each group of operations.
 
+mod alias_history;
 pub(crate) mod aliases;
 pub(crate) mod announcement;
 mod configuration;
@@ -26,6 +27,7 @@ pub(crate) mod usage;
 mod views;
 mod words;
 
+pub use alias_history::earlier_key_of_alias;
 pub use configuration::{ConfigureKey, configure_key};
 pub use creation::{CreateKey, create_key};
 pub use description::{KeyDescription, update_key_description};

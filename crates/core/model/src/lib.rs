@@ -198,10 +198,11 @@ pub use keys::deletion::{
     PendingDeletion, ScheduleKeyDeletion, cancel_key_deletion, schedule_key_deletion,
 };
 pub use keys::digests::set_digest_recording;
+pub use keys::earlier_key_of_alias;
 pub use keys::import::{
     DeleteImportedKeyMaterial, DeletedMaterial, GetParametersForImport, ImportKeyMaterial,
     ImportType, ImportedKey, IssuedImportParameters, delete_imported_key_material,
-    get_parameters_for_import, import_key_material,
+    get_parameters_for_import, import_key_material, material_expiry,
 };
 pub use keys::multi_region::{
     KeyRegionRequest, ReceivedKeySync, ReplicaKeySettings, ReplicaStatus, SyncMessage, SyncPlan,
@@ -264,6 +265,7 @@ pub use rows::{
     RotationType, Row, ScheduledDeletion, ScheduledKeyTask, ServiceKeys, StrictPermissions,
     TokenById, TokenRecord, TypedRow, UserAccessKey,
 };
+pub use rows::{DeletedAlias, KeyDeletedAliases};
 pub use strongroom_base::{Region, RegionError};
 pub use strongroom_crypto::{KeySpec, KeyUsage, WrappingAlgorithm};
 pub use strongroom_operations::Role;

@@ -55,7 +55,7 @@ pub use key::{
 pub use kmip::{KmipName, KmipObject, KmipObjectCount, KmipSecret, KmipWithdrawal};
 pub(crate) use multi_region::{MultiRegionState, OtherRegion};
 pub(crate) use names::stored_tags;
-pub use names::{Alias, KeyAliases, KeyTags};
+pub use names::{Alias, DeletedAlias, KeyAliases, KeyDeletedAliases, KeyTags};
 pub use policies::{AttachmentCount, Group, KeyPolicy, ManagedPolicy, StrictPermissions};
 pub use restoration::{RestorationInfo, RestoredKeyVersion};
 pub use risks::{AcceptedRisks, RiskAcceptance};
@@ -83,6 +83,8 @@ pub enum TypedRow {
     RoleTokens(RoleTokensGeneration),
     Alias(Alias),
     KeyAliases(KeyAliases),
+    DeletedAlias(DeletedAlias),
+    KeyDeletedAliases(KeyDeletedAliases),
     KeyTags(KeyTags),
     Scheduled(ScheduledKeyTask),
     KeyVersion(KeyVersionOrigin),
@@ -189,6 +191,8 @@ rows! {
     RoleTokensGeneration => RoleTokens of RoleTokens,
     Alias => Alias of Aliases,
     KeyAliases => KeyAliases of KeyAliases,
+    DeletedAlias => DeletedAlias of DeletedAliases,
+    KeyDeletedAliases => KeyDeletedAliases of KeyDeletedAliases,
     KeyTags => KeyTags of KeyTags,
     ScheduledKeyTask => Scheduled of Schedule,
     KeyVersionOrigin => KeyVersion of KeyVersions,
@@ -257,6 +261,10 @@ impl TypedRow {
             RowTable::RoleTokens => Self::RoleTokens(RoleTokensGeneration::decode(plaintext)?),
             RowTable::Aliases => Self::Alias(Alias::decode(plaintext)?),
             RowTable::KeyAliases => Self::KeyAliases(KeyAliases::decode(plaintext)?),
+            RowTable::DeletedAliases => Self::DeletedAlias(DeletedAlias::decode(plaintext)?),
+            RowTable::KeyDeletedAliases => {
+                Self::KeyDeletedAliases(KeyDeletedAliases::decode(plaintext)?)
+            }
             RowTable::KeyTags => Self::KeyTags(KeyTags::decode(plaintext)?),
             RowTable::Schedule => Self::Scheduled(ScheduledKeyTask::decode(plaintext)?),
             RowTable::KeyVersions => Self::KeyVersion(KeyVersionOrigin::decode(plaintext)?),
@@ -332,6 +340,8 @@ impl TypedRow {
             Self::RoleTokens(row) => SecretBytes::take_from(row.encode()),
             Self::Alias(row) => SecretBytes::take_from(row.encode()),
             Self::KeyAliases(row) => SecretBytes::take_from(row.encode()),
+            Self::DeletedAlias(row) => SecretBytes::take_from(row.encode()),
+            Self::KeyDeletedAliases(row) => SecretBytes::take_from(row.encode()),
             Self::KeyTags(row) => SecretBytes::take_from(row.encode()),
             Self::Scheduled(row) => SecretBytes::take_from(row.encode()),
             Self::KeyVersion(row) => SecretBytes::take_from(row.encode()),

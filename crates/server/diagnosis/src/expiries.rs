@@ -10,7 +10,9 @@ use strongroom_base::{
 };
 use strongroom_files::{FilePrivacy, OutputTarget, OverwritePolicy, read};
 use strongroom_model::{KeyTask, RowId, RowTable, TypedRow, material_expiry};
-use strongroom_node::{commit::internal_transactions::decide_on, core::NodeCore, monitoring::warnings::Kind};
+use strongroom_node::{
+    commit::internal_transactions::decide_on, core::NodeCore, monitoring::warnings::Kind,
+};
 
 /// File in the data directory with the certificate expiry of each operator who has connected to
 /// this node, as a JSON object of Unix milliseconds. It may be deleted while the node is stopped.

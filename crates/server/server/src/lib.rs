@@ -18,8 +18,8 @@ use std::sync::Arc;
 use anyhow::{Context as _, bail};
 use strongroom_diagnosis::{elections, events, readiness, samples};
 use strongroom_jobs::{
-    access_key_uses, audit, backup, certificate_list, erasure, expired_tokens, journal, merge,
-    regions, rewrite, schedule, cluster_time,
+    access_key_uses, audit, backup, certificate_list, cluster_time, erasure, expired_tokens,
+    journal, merge, regions, rewrite, schedule,
 };
 use strongroom_net::AcceptorStats;
 pub use strongroom_node::{run_if_pkcs11_helper, version};

@@ -12,10 +12,7 @@ use strongroom_admin_workflows::{
 use strongroom_policy::PolicyKind;
 
 use super::references::{PrincipalReferences, ReferenceOrigin, ReferenceSource};
-use crate::{
-    ApplyHost, ApplyPlan, file::full_alias_name, keys::describe_key_if_exists,
-    reads::read_in_groups,
-};
+use crate::{ApplyHost, ApplyPlan, reads::read_in_groups};
 
 impl<H: ApplyHost> ApplyPlan<'_, H> {
     /// Plans the revocation of grants that were removed from the file, and returns the references
@@ -31,11 +28,9 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
         let mut references = PrincipalReferences::new(&self.caller.arn);
         let mut wanted_grants = BTreeMap::<_, BTreeSet<_>>::new();
         let mut with_new_policy = BTreeSet::new();
-        let mut described = read_in_groups(&self.file.keys, |(name, key)| async move {
-            (name, key, describe_key_if_exists(host, full_alias_name(name)).await)
-        });
-        while let Some((name, key, found)) = described.next().await {
-            let key_id = found?.unwrap_or_default().key_id;
+        for (name, key) in &self.file.keys {
+            // The alias is not looked up again: it may be missing, or have moved meanwhile.
+            let key_id = self.existing_key_ids.get(name.as_str()).cloned().unwrap_or_default();
             if let Some(policy) = &key.policy {
                 let source = ReferenceSource::in_file(format!("the policy of the key {name}"));
                 references.add_document(PolicyKind::Key, &policy.0, &source)?;

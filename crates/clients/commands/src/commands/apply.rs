@@ -99,7 +99,6 @@ pub(crate) async fn run(
         let named = file.team.get_or_insert_with(|| team.name().to_owned());
         ensure!(named == team.name(), "the file is for the team {named}, not for {}", team.name());
     }
-    file.refuse_fixed_keys()?;
     ensure!(
         !args.prune || file.owner.is_some(),
         "--prune needs a line such as `owner = \"platform\"` at the top of the file"

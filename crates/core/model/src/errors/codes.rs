@@ -83,7 +83,9 @@ impl Refusal {
             Self::InvitationInvalid => Reason::InvitationInvalid,
             Self::InvitationUsed { .. } => Reason::InvitationUsed,
             Self::LimitExceeded(_) => Reason::LimitExceeded,
-            Self::AliasNotFound | Self::ForeignArn { is_alias: true, .. } => Reason::AliasNotFound,
+            Self::AliasNotFound
+            | Self::AliasDeleted { .. }
+            | Self::ForeignArn { is_alias: true, .. } => Reason::AliasNotFound,
             Self::AliasExists => Reason::AliasExists,
             Self::AliasTargetDiffers => Reason::AliasTargetDiffers,
             Self::InvalidImportToken => Reason::InvalidImportToken,
@@ -132,6 +134,7 @@ impl Refusal {
             | Self::GroupNotFound
             | Self::GrantNotFound
             | Self::AliasNotFound
+            | Self::AliasDeleted { .. }
             | Self::MaterialNotFound { .. }
             | Self::MemberNotFound { .. }
             | Self::EpochNotFound { .. } => RefusalClass::NotFound,
@@ -220,6 +223,7 @@ impl Refusal {
             | Self::RotationInProgress { key }
             | Self::MaterialHeld { key }
             | Self::NoNewMaterial { key } => vec![("key_id", key.to_string())],
+            Self::AliasDeleted { key } => vec![("earlier_key_id", key.to_string())],
             Self::VersionRetired { key, version } => {
                 vec![("key_id", key.to_string()), ("key_version", version.0.to_string())]
             }

@@ -165,6 +165,8 @@ impl PropertySet {
             | TypedRow::ExposedCredentials(_)
             | TypedRow::JournalEntry(JournalEntry(_))
             | TypedRow::KeyAliases(KeyAliases(_))
+            | TypedRow::DeletedAlias(DeletedAlias { key: _ })
+            | TypedRow::KeyDeletedAliases(KeyDeletedAliases(_))
             | TypedRow::KeyGrants(KeyGrants(_))
             | TypedRow::KmipCount(KmipObjectCount(_))
             | TypedRow::KmipName(KmipName(_))

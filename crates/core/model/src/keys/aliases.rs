@@ -24,7 +24,7 @@ use crate::{
     decision_context::DecisionContext,
     errors::{QuotaKind, Refusal},
     events::{ALIAS_NAME_PARAMETER, EventDraft},
-    keys::key_for_management,
+    keys::{alias_history::AliasDeletionRecord, key_for_management},
     references::{AliasName, KeyReference, alias_row},
     rows::{
         Alias, Key, KeyAliases,
@@ -194,8 +194,12 @@ pub fn delete_alias(
         event,
         require_approval_unless_waived(&mut reader, caller, change, &affected)?
     );
+    let record = AliasDeletionRecord::prepare(&mut reader, name, &alias)?;
     let mut writer = reader.finish_reading(proof);
     deletion.write(&mut writer);
+    if let Some(record) = record {
+        record.write(&mut writer);
+    }
     Ok(writer.allow(event, ()))
 }
 

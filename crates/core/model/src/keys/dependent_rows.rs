@@ -5,6 +5,7 @@ use strongroom_base::KeyId;
 
 use crate::{
     decision::{DecisionReader, DecisionWriter},
+    keys::alias_history::rows_of_deleted_aliases,
     references::alias_row,
     rows::{
         Alias, GranteeGrants, ImportParameters, KeyAliases, KeyGrants, KeyImports, KeyPolicy,
@@ -15,7 +16,7 @@ use crate::{
 };
 
 /// The ids of the alias, tag, import, policy and grant rows that are deleted with a key. There are
-/// at most 1,063.
+/// at most 1,114.
 pub(crate) struct KeyDependentRows(Vec<(RowTable, RowId)>);
 
 impl KeyDependentRows {
@@ -32,6 +33,7 @@ impl KeyDependentRows {
             }
             rows.push((RowTable::KeyAliases, id));
         }
+        rows.extend(rows_of_deleted_aliases(reader, key)?);
         if reader.find::<KeyTags>(id)?.is_some() {
             rows.push((RowTable::KeyTags, id));
         }

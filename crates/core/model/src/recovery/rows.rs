@@ -153,6 +153,8 @@ impl<'a> RowConverter<'a> {
             | TypedRow::KeyTags(_)
             | TypedRow::Alias(_)
             | TypedRow::KeyAliases(_)
+            | TypedRow::DeletedAlias(_)
+            | TypedRow::KeyDeletedAliases(_)
             | TypedRow::ServiceKeys(_)
             | TypedRow::KmipSecret(_)
             | TypedRow::KmipName(_)

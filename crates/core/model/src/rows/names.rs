@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use strongroom_base::{KeyId, UnixMillis, limits};
 use strongroom_store_proto::{self as format, store};
 
-use super::invalid_field;
+use super::{decode_row_id, invalid_field, tables::RowId};
 use crate::rows::cluster::RecordError;
 
 /// An alias: another name for a key. Has no `Debug`, so that names stay out of traces.
@@ -79,6 +79,41 @@ impl KeyAliases {
             return Err(invalid_field(ROW, "names"));
         }
         Ok(Self(row.names.into_iter().collect()))
+    }
+}
+
+/// Remembers the key that a deleted alias has named. The row does not contain the name.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct DeletedAlias {
+    pub key: KeyId,
+}
+
+impl DeletedAlias {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        format::encode(&store::DeletedAliasRow { key_id: self.key.as_bytes().to_vec() })
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
+        let row: store::DeletedAliasRow = format::decode("DeletedAliasRow", bytes)?;
+        Ok(Self { key: format::key_id("key_id", &row.key_id)? })
+    }
+}
+
+/// The ids of the [`DeletedAlias`] rows that were written for one key, the most recent one last.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct KeyDeletedAliases(pub Vec<RowId>);
+
+impl KeyDeletedAliases {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let row_ids = self.0.iter().map(|row| row.as_bytes().to_vec()).collect();
+        format::encode(&store::KeyDeletedAliasesRow { row_ids })
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
+        const ROW: &str = "KeyDeletedAliasesRow";
+        let row: store::KeyDeletedAliasesRow = format::decode(ROW, bytes)?;
+        let rows = row.row_ids.iter().map(|id| decode_row_id(ROW, "row_ids", id));
+        Ok(Self(rows.collect::<Result<_, _>>()?))
     }
 }
 

@@ -129,11 +129,15 @@ pub enum RowTable {
     ExposedCredentials = 62,
     /// The steps of pending changes, in pieces; row id: [`RowId::steps_of_change`].
     PendingSteps = 63,
+    /// The keys that deleted aliases have named; row id: HMAC of the alias name.
+    DeletedAliases = 68,
+    /// The rows of [`Self::DeletedAliases`] that go with a key; row id: [`RowId::key`].
+    KeyDeletedAliases = 76,
 }
 
 impl RowTable {
     /// Every table, by ascending number.
-    pub const ALL: [Self; 54] = [
+    pub const ALL: [Self; 56] = [
         Self::Keys,
         Self::KeyMaterials,
         Self::Principals,
@@ -188,6 +192,8 @@ impl RowTable {
         Self::AcceptedRisks,
         Self::ExposedCredentials,
         Self::PendingSteps,
+        Self::DeletedAliases,
+        Self::KeyDeletedAliases,
     ];
 
     /// The tables that contain key material. Their deleted rows are also erased from the database
@@ -226,6 +232,8 @@ impl RowTable {
             Self::RoleTokens => "tokens of roles",
             Self::Aliases => "aliases",
             Self::KeyAliases => "aliases of keys",
+            Self::DeletedAliases => "deleted aliases",
+            Self::KeyDeletedAliases => "deleted aliases of keys",
             Self::KeyTags => "tags of keys",
             Self::Schedule => "schedule",
             Self::KeyVersions => "key versions",

@@ -4,6 +4,7 @@
 
 mod access;
 mod algorithms;
+mod alias_history;
 mod approval_queue;
 mod approvals;
 mod audit;
@@ -26,6 +27,7 @@ mod names;
 mod objects;
 mod plans;
 mod policies;
+mod recovery;
 mod refusals;
 mod retirement;
 mod rotation;

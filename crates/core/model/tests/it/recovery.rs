@@ -55,8 +55,10 @@ impl World {
     }
 
     fn add_version(&mut self, by: &TokenSecret, key: KeyId) {
-        self.administer(by, |ctx, by, entropy| rotate_key_on_demand(ctx, by, &key_ref(key), entropy))
-            .unwrap();
+        self.administer(by, |ctx, by, entropy| {
+            rotate_key_on_demand(ctx, by, &key_ref(key), entropy)
+        })
+        .unwrap();
     }
 }
 

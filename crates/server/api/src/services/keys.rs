@@ -50,16 +50,26 @@ impl KeysService {
         request: v1::DescribeKeyRequest,
     ) -> Result<v1::DescribeKeyResponse, HandlerError> {
         let validated = parse_key("key_id", &request.key_id)?;
-        let (view, generation) =
+        let (view, generation, earlier_key) =
             read(&self.core, &caller, Operation::DescribeKey, Some(&validated), |ctx, by| {
                 let view = model::describe_key(ctx, by, &validated)?;
                 let generation = model::key_reference_generation(ctx, &validated)?;
-                Ok(view.map(|view| (view, generation)))
+                let earlier_key = model::earlier_key_of_alias(ctx, &validated)?;
+                Ok(match (view, earlier_key) {
+                    (Err(model::Refusal::AliasNotFound), Some(key)) => {
+                        Err(model::Refusal::AliasDeleted { key })
+                    }
+                    (view, _) => view.map(|view| (view, generation, earlier_key)),
+                })
             })
             .await?;
         let valid_to = view.valid_to.map(|end| self.core.cluster.time.shown_expiry(end));
         let view = model::KeyView { valid_to, ..view };
-        Ok(v1::DescribeKeyResponse { key_metadata: Some(key_metadata(&view)), generation })
+        Ok(v1::DescribeKeyResponse {
+            key_metadata: Some(key_metadata(&view)),
+            generation,
+            earlier_key_id: earlier_key.map(|key| key.to_string()).unwrap_or_default(),
+        })
     }
 
     async fn get_public_key(

@@ -384,9 +384,10 @@ impl SealService {
         request: v1::InitRequest,
     ) -> Result<v1::InitResponse, HandlerError> {
         if caller.operator_name().is_none() {
-            return Err(
-                errors::not_an_operator("init needs an operator's certificate of the cluster's CA").into()
-            );
+            return Err(errors::not_an_operator(
+                "init needs an operator's certificate of the cluster's CA",
+            )
+            .into());
         }
         Ok(init::init(&self.core, &caller, request).await?)
     }

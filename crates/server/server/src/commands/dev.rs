@@ -77,6 +77,7 @@ pub(crate) fn run_dev_server(
     }
     let links = emulator::read_region_links()?;
     let mut file = args.apply.as_deref().map(apply::read_file).transpose()?.unwrap_or_default();
+    file.is_for_development = true;
     if links.is_some() {
         file.derive_key_ids();
     }

@@ -104,6 +104,60 @@ async fn pruning_deletes_only_what_the_file_created_and_lifts_no_limit() {
     cluster.finish().await.unwrap();
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn no_change_of_an_alias_gives_the_files_grants_to_another_key() {
+    const FILE: &str = "owner = 'us'\naliases.second = 'orders'\n[users.shop]\n[keys.orders]\n\
+                        grants.read = { user = 'shop', operations = ['Decrypt'] }\n";
+    let cluster = Cluster::builder("apply-aliases").nodes(1).serving().await.unwrap();
+    let token = cluster.init_secrets().administrator_token;
+    let shell = CliRunner::new(&cluster, &token);
+    let applies = |text: &str, flags: &str, code, said: &str| {
+        fs::write(cluster.folder().join("file"), text).unwrap();
+        shell.expect_output(&format!("apply file {flags}"), code, said)
+    };
+    let run = |line: &str| shell.expect_output(line, 0, "");
+    let id = |alias| {
+        let described = shell.run_json(&["key", "describe", alias]).unwrap().output;
+        described["key_metadata"]["key_id"].as_str().unwrap().to_owned()
+    };
+    applies(FILE, "--prune", 0, "Changes made");
+    run("key create --alias foreign");
+    let (own, foreign) = (id("orders"), id("foreign"));
+    let with_id = |id: &str| format!("{FILE}id = '{id}'");
+
+    // The file names the target of a further alias, so it moves that back, and is then content.
+    run("alias update second foreign");
+    applies(FILE, "--prune", 0, "move the alias");
+    applies(FILE, "--check", 0, SAME);
+    applies("aliases.third = 'second'", "--check", 1, "write the id of the right key");
+
+    // Pruning knows the key by its id while the alias is missing.
+    run("alias delete orders");
+    applies(FILE, "--prune", 1, &format!("add id = \"{own}\""));
+    applies(&with_id(&own), "--prune", 0, "Changes made: 1");
+    applies(FILE, "--prune --check", 0, SAME);
+
+    for changes in [
+        &["alias delete orders", "alias create orders foreign"][..],
+        &["alias update orders foreign"],
+    ] {
+        changes.iter().for_each(|line| drop(run(line)));
+        for flags in ["--check --strict", "--prune"] {
+            applies(FILE, flags, 1, &format!("but has named {own} before"));
+        }
+        let said = applies(&with_id(&own), "--prune", 1, "its entry has another id");
+        assert!(!run(&format!("grant list {foreign}")).contains("shop"));
+        run(said.split("`strongroom ").nth(1).unwrap().split('`').next().unwrap());
+        applies(&with_id(&own), "--prune --check", 0, SAME);
+    }
+
+    run("alias update orders foreign");
+    applies(&with_id(&foreign), "--prune", 0, "revoke the grant read");
+    applies(&with_id(&foreign), "--prune --check", 0, SAME);
+    assert!(run(&format!("grant list {foreign}")).contains("shop"));
+    cluster.finish().await.unwrap();
+}
+
 mod extended {
     use super::*;
 
@@ -142,6 +196,8 @@ mod extended {
         assert_eq!(orders, id("alias/invoices"));
         // A key that lost its alias is not taken for a new one.
         shell.expect_output("alias delete alias/orders", 0, "");
+        applies(&page, "", 1, "its alias was deleted");
+        shell.expect_output(&format!("key schedule-deletion {orders}"), 0, "");
         applies(&page, "", 0, "Changes made");
         assert_ne!(id("alias/orders"), orders);
 

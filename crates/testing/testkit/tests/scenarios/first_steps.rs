@@ -137,6 +137,23 @@ async fn other_fixed_material_is_refused_after_a_rotation() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_seed_key_whose_alias_was_deleted_is_not_created_again() {
+    let folder = tempfile::tempdir().unwrap();
+    let material = data_encoding::BASE64.encode(&[1; 32]);
+    fs::write(folder.path().join("keys.toml"), format!("keys.test.material = '{material}'"))
+        .unwrap();
+    let mut terminal = Terminal::open(folder.path(), "--apply keys.toml").await.unwrap();
+    terminal.run(
+        "$ strongroom key show test --json | grep '\"arn\"' > before && strongroom alias delete test
+        $ echo '[keys.test]' | strongroom apply - # fails
+        its alias was deleted",
+    );
+    terminal.server.kill().await.unwrap();
+    let mut terminal = Terminal::open(folder.path(), "--apply keys.toml").await.unwrap();
+    terminal.run("$ strongroom key show test --json | grep '\"arn\"' | cmp - before");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_settings_of_an_application_are_written_whole_or_no_access_key_is_created() {
     let folder = tempfile::tempdir().unwrap();
     Terminal::open(folder.path(), "--region on-1").await.unwrap().run(

@@ -19,7 +19,8 @@ async fn a_missing_alias_that_the_caller_may_create_is_not_found() -> anyhow::Re
     let token = format!("{}.{}", access_key.0, access_key.1);
     let address = site.cluster.node(1).client_address()?;
     let aws = AwsClient::new(&std::fs::read(site.cluster.pki().ca_path())?, address, access_key)?;
-    let (grpc, transit) = (site.caller(&token), TransitClient::new(&site.cluster, address, &token)?);
+    let (grpc, transit) =
+        (site.caller(&token), TransitClient::new(&site.cluster, address, &token)?);
 
     for (name, reason, exception, statuses) in [
         ("shop-new", "ALIAS_NOT_FOUND", "NotFoundException", (404, 400)),
@@ -31,8 +32,9 @@ async fn a_missing_alias_that_the_caller_may_create_is_not_found() -> anyhow::Re
         assert_eq!(grpc.encrypt(&alias, b"a", &[]).await.unwrap_err().reason(), reason);
         assert_eq!(aws.kms("DescribeKey", &json!({ "KeyId": alias })).await?.error(), exception);
         let read = transit.send(&format!("GET transit/keys/{name}"), Value::Null).await?;
-        let encrypted =
-            transit.send(&format!("transit/encrypt/{name}"), json!({ "plaintext": "YQ==" })).await?;
+        let encrypted = transit
+            .send(&format!("transit/encrypt/{name}"), json!({ "plaintext": "YQ==" }))
+            .await?;
         assert_eq!((read.0, encrypted.0), statuses, "{read:?} {encrypted:?}");
     }
     site.finish().await;

@@ -156,5 +156,5 @@ impl ChartJob {
 fn parse_apply_file(settings: Value) -> anyhow::Result<File> {
     let file = serde_json::from_value::<File>(settings)?
         .validate_and_load(Path::new("/"), read_document)?;
-    file.refuse_fixed_keys().map(|()| file)
+    file.refuse_fixed_material().map(|()| file)
 }

@@ -11,7 +11,11 @@ use strongroom_client::{
 };
 
 use crate::{
-    connect::CommandSession, progress::await_change, shares::confirm_on_terminal, times::{time_text, unix_ms}, workflows::all_pages,
+    connect::CommandSession,
+    progress::await_change,
+    shares::confirm_on_terminal,
+    times::{time_text, unix_ms},
+    workflows::all_pages,
 };
 
 /// A version that was used within this many days may still be needed.
@@ -92,7 +96,9 @@ pub(super) async fn run(args: RetireArgs, session: &CommandSession) -> anyhow::R
     } else {
         output.print_text(format!("{arn} no longer decrypts with versions before {lowest}"))?;
     }
-    for version in versions.iter().filter(|version| version.retired && version.key_version >= lowest) {
+    for version in
+        versions.iter().filter(|version| version.retired && version.key_version >= lowest)
+    {
         eprintln!("Version {} was retired, and decrypts again.", version.key_version);
     }
     let in_force = versions.iter().filter(|version| !version.retired);

@@ -72,12 +72,17 @@ impl KeysService {
         };
         let wanted_id = validated.fixed_key_id();
         let view = commit_new_key(&self.core, caller, validated).await?;
+        let mut advice = access::policy_advice(&self.core, view.id, policy.as_ref());
         if let Some(id) = wanted_id.filter(|id| *id != view.id) {
-            tracing::warn!("the new key gets a random id, because another key has the id {id}");
+            let problem =
+                format!("the new key gets a random id, because another key has the id {id}");
+            // AWS's clients show no advice.
+            tracing::warn!("{problem}");
+            advice.push(problem);
         }
         Ok(v1::CreateKeyResponse {
             key_metadata: Some(key_metadata(&view)),
-            advice: access::policy_advice(&self.core, view.id, policy.as_ref()),
+            advice,
             alias_name: request.alias_name,
         })
     }

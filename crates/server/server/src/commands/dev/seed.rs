@@ -3,8 +3,8 @@
 use std::fs;
 
 use strongroom_client::proto::{
-    CancelKeyDeletionRequest, DeleteAliasRequest, DescribeKeyRequest, EnableKeyRequest,
-    UpdateAliasRequest,
+    CancelKeyDeletionRequest, CreateAliasRequest, DeleteAliasRequest, DescribeKeyRequest,
+    EnableKeyRequest, UpdateAliasRequest,
 };
 use strongroom_commands::{
     commands::apply::{File, apply_quietly},
@@ -44,8 +44,8 @@ pub(super) async fn apply_seed_file(
     }
 }
 
-/// Undoes the changes that `apply` refuses to undo: a scheduled deletion, and the move of a fixed
-/// key's alias.
+/// Undoes the changes that `apply` refuses to undo: a scheduled deletion, the deletion of an alias,
+/// and the move of a fixed key's alias.
 async fn restore_key_and_alias(
     access: &DevAdministrator<'_>,
     alias: String,
@@ -59,6 +59,13 @@ async fn restore_key_and_alias(
             .ok()?
             .key_metadata
     };
+    if id.is_none()
+        && let Err(error) = client.describe_key(DescribeKeyRequest { key_id: alias.clone() }).await
+        && let Some(earlier) = error.metadata().get("earlier_key_id")
+    {
+        let (alias_name, target_key_id) = (alias.clone(), earlier.clone());
+        client.create_alias(CreateAliasRequest { alias_name, target_key_id }).await?;
+    }
     let Some(key) = describe(id.unwrap_or(&alias)).await else {
         // A test took the alias before the file did. Free it, because the emulator's key will have
         // another id.

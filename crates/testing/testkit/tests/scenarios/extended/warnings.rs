@@ -123,7 +123,9 @@ async fn only_material_is_announced_as_expiring_and_not_the_wrapping_key_of_an_i
     let end = (SystemTime::now() + DAY * 10).duration_since(SystemTime::UNIX_EPOCH).unwrap();
     let end_ms = end.as_secs() * 1000;
     let (by, spec) = (node.caller().with_token(&token), KeySpec::SymmetricDefault);
-    strongroom_testkit::fixture::import(&by, &keys[1], spec, &[1; 32], end_ms, false).await.unwrap();
+    strongroom_testkit::fixture::import(&by, &keys[1], spec, &[1; 32], end_ms, false)
+        .await
+        .unwrap();
 
     node.wait_warning("material_expiry", true).await.unwrap();
     let day = strongroom_model::utc_date(strongroom_base::UnixMillis(end_ms));
