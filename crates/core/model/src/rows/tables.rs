@@ -132,7 +132,7 @@ pub enum RowTable {
     /// The keys that deleted aliases have named; row id: HMAC of the alias name.
     DeletedAliases = 68,
     /// The rows of [`Self::DeletedAliases`] that go with a key; row id: [`RowId::key`].
-    KeyDeletedAliases = 76,
+    KeyDeletedAliases = 80,
 }
 
 impl RowTable {
