@@ -159,9 +159,9 @@ pub fn check_running_node(core: &NodeCore) -> Vec<Finding> {
         matches!(kind, Kind::CertificateExpiry | Kind::DiskFilling | Kind::Holders | Kind::SlowDisk)
     };
     for warning in warnings::collect(core).into_iter().filter(|it| !is_already_covered(it.kind)) {
-        let (message, advice) =
-            warning.message.split_once(": ").unwrap_or((&warning.message, "see docs/health.md"));
-        findings.push(finding(&warning.kind.name().replace('_', " "), message, false, advice));
+        let advice = warning.advice.as_deref().unwrap_or("see docs/health.md");
+        let check = warning.kind.name().replace('_', " ");
+        findings.push(finding(&check, warning.problem.as_str(), false, advice));
     }
     findings
 }

@@ -7,6 +7,7 @@
 use strongroom_base::{BarrierEpoch, NodeId};
 use strongroom_node::{
     core::NodeCore,
+    monitoring::warnings::{Kind, OperatorWarning},
     secrets::records::{self, LastRekey},
 };
 use strongroom_wire::v1::RekeyProgress;
@@ -49,16 +50,20 @@ fn erased_below_epoch(core: &NodeCore, node: NodeId) -> Option<BarrierEpoch> {
 }
 
 /// Returns a warning if the keys in the keyring should be replaced, or can't be.
-pub(crate) fn keyring_warning(core: &NodeCore) -> Option<&'static str> {
+pub(crate) fn keyring_warning(core: &NodeCore) -> Option<OperatorWarning> {
     let records = records::read_plain_records(&core.replica.state).ok()?;
     if records.last_rekey() == Some(LastRekey::KeptKeys) {
-        return Some(
-            "the last rekey kept the barrier key, so the earlier shares and an old backup open new \
-             data: drop unneeded epochs (`strongroom cluster epochs`), and run `strongroom cluster rotate-barrier`",
-        );
+        return Some(OperatorWarning::new(
+            Kind::Keyring,
+            "the last rekey kept the barrier key, so the earlier shares and an old backup open new data",
+            "drop unneeded epochs (`strongroom cluster epochs`), and run `strongroom cluster rotate-barrier`",
+        ));
     }
-    core.lifecycle.secrets()?.is_keyring_full().then_some(
-        "the keyring is full, so a rotation does not replace all keys: see `strongroom cluster \
-         epochs`, and drop the epochs that nothing needs",
-    )
+    core.lifecycle.secrets()?.is_keyring_full().then(|| {
+        OperatorWarning::new(
+            Kind::Keyring,
+            "the keyring is full, so a rotation does not replace all keys",
+            "see `strongroom cluster epochs`, and drop the epochs that nothing needs",
+        )
+    })
 }

@@ -143,7 +143,7 @@ pub fn members(core: &NodeCore) -> Vec<MemberView> {
 pub fn own_warnings(core: &NodeCore) -> Vec<v1::Warning> {
     let warnings = warnings::collect(core).into_iter();
     warnings
-        .map(|it| v1::Warning { kind: it.kind.name().to_owned(), message: it.message })
+        .map(|it| v1::Warning { kind: it.kind.name().to_owned(), message: it.message() })
         .collect()
 }
 

@@ -102,7 +102,7 @@ async fn handle_status(State(node): State<Arc<RunningNode>>) -> Json<Value> {
             })
         })
         .collect();
-    let warning = |it: OperatorWarning| json!({ "kind": it.kind.name(), "message": it.message });
+    let warning = |it: OperatorWarning| json!({ "kind": it.kind.name(), "message": it.message() });
     let events = core.monitoring.events.latest().into_iter();
     let events: Value =
         events.map(|it| json!({ "time_ms": it.time_ms, "message": it.message })).collect();

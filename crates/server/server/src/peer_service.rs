@@ -202,7 +202,7 @@ impl Node for PeerService {
         core.cluster.reports.record_request(caller, request.get_ref());
         let warning = |it: OperatorWarning| peer::Warning {
             kind: it.kind.name().into(),
-            message: it.message,
+            message: it.message(),
         };
         let own = core.config.peer_address().map(|address| (core.node, address.to_owned()));
         let members = core.cluster.peers.addresses().into_iter().chain(own);

@@ -4,7 +4,10 @@ use std::{collections::VecDeque, time::Duration};
 
 use strongroom_base::NodeId;
 
-use crate::config::RaftTimes;
+use crate::{
+    config::RaftTimes,
+    monitoring::warnings::{Kind, OperatorWarning},
+};
 
 /// How many round trips are remembered. A member is polled twice a second.
 const SAMPLES: usize = 6;
@@ -38,7 +41,7 @@ impl RoundTrips {
     }
 
     /// Returns a warning if the round trip is so long that it comes close to causing elections.
-    pub fn warning(&self, node: NodeId, times: RaftTimes) -> Option<String> {
+    pub fn warning(&self, node: NodeId, times: RaftTimes) -> Option<OperatorWarning> {
         // A vote must return within the shortest election timeout, and two heartbeats within a lease.
         let limit_ms = times.election_min_ms.min(times.election_max_ms / 2);
         let round_trip_ms = self.shortest().as_millis();
@@ -47,11 +50,15 @@ impl RoundTrips {
         }
         let advised_ms =
             (2 * round_trip_ms).max((3 * times.heartbeat_ms).into()).next_multiple_of(500);
-        Some(format!(
-            "the round trip to node {node} takes {round_trip_ms} ms, which can cause elections: repair the link, \
-             or set raft.election_min_ms = {advised_ms} and raft.election_max_ms = {} on every node",
+        let problem = format!(
+            "the round trip to node {node} takes {round_trip_ms} ms, which can cause elections"
+        );
+        let advice = format!(
+            "repair the link, or set raft.election_min_ms = {advised_ms} and raft.election_max_ms = {} \
+             on every node",
             2 * advised_ms
-        ))
+        );
+        Some(OperatorWarning::new(Kind::SlowLink, problem, advice))
     }
 }
 
@@ -70,7 +77,7 @@ mod tests {
             assert_eq!(calls.warning(node, defaults), None);
         }
         calls.record(Duration::from_millis(400));
-        let warning = calls.warning(node, defaults).unwrap();
+        let warning = calls.warning(node, defaults).unwrap().message();
         assert!(warning.contains("min_ms = 1000 and raft.election_max_ms = 2000"), "{warning}");
         let advised = RaftTimes { election_min_ms: 1000, election_max_ms: 2000, ..defaults };
         assert_eq!(calls.warning(node, advised), None);

@@ -12,6 +12,7 @@ use crate::{
         shared::{self, SharedSettings},
     },
     core::NodeCore,
+    monitoring::warnings::{Kind, OperatorWarning},
     text::node_list,
 };
 
@@ -44,11 +45,13 @@ fn majorities(members: &SettingsByMember) -> impl Iterator<Item = (&String, Vec<
 
 /// Returns warnings about members whose settings differ, worded identically on every member. They
 /// can be read without logging in, so they contain no values.
-pub fn warnings(core: &NodeCore) -> Vec<String> {
-    describe_setting_differences(&settings_by_member(core))
+pub fn warnings(core: &NodeCore) -> Vec<OperatorWarning> {
+    let advice = "give all members the same settings, and restart those that you change";
+    let problems = describe_setting_differences(&settings_by_member(core)).into_iter();
+    problems.map(|problem| OperatorWarning::new(Kind::Settings, problem, advice)).collect()
 }
 
-/// Returns warnings that name each member whose settings differ from the majority's, and those
+/// Returns sentences that name each member whose settings differ from the majority's, and those
 /// settings.
 fn describe_setting_differences(members: &SettingsByMember) -> Vec<String> {
     let mut keys = BTreeMap::<_, Vec<&str>>::new();
@@ -58,12 +61,7 @@ fn describe_setting_differences(members: &SettingsByMember) -> Vec<String> {
         }
     }
     let lines = keys.into_iter().map(|((node, majority), keys)| {
-        format!(
-            "node {node} differs from {} in {}: give all members the same settings, and restart \
-             those that you change",
-            node_list(majority),
-            keys.join(", ")
-        )
+        format!("node {node} differs from {} in {}", node_list(majority), keys.join(", "))
     });
     lines.collect()
 }
@@ -99,8 +97,7 @@ mod tests {
             let settings = value.map(|value| (key.to_owned(), value.to_owned()));
             (NodeId::new(id).unwrap(), SharedSettings::from_iter(settings))
         });
-        let lines = describe_setting_differences(&members.collect());
-        lines.iter().map(|line| line.split(':').next().unwrap().to_owned()).collect()
+        describe_setting_differences(&members.collect())
     }
 
     #[test]

@@ -152,10 +152,33 @@ kinds! {
 /// A problem on a node that an operator should look at.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OperatorWarning {
-    /// The subject of the warning, such as an expiring certificate or failing backups.
+    /// The category of the warning, by which alerts select it.
     pub kind: Kind,
-    /// What is wrong, and what to do.
-    pub message: String,
+    /// What is wrong.
+    pub problem: String,
+    /// What to do about it, or `None` if there is no separate advice.
+    pub advice: Option<String>,
+}
+
+impl OperatorWarning {
+    #[must_use]
+    pub fn new(kind: Kind, problem: impl Into<String>, advice: impl Into<String>) -> Self {
+        Self { kind, problem: problem.into(), advice: Some(advice.into()) }
+    }
+
+    #[must_use]
+    pub fn without_advice(kind: Kind, problem: impl Into<String>) -> Self {
+        Self { kind, problem: problem.into(), advice: None }
+    }
+
+    /// Returns the problem and the advice as one sentence.
+    #[must_use]
+    pub fn message(&self) -> String {
+        match &self.advice {
+            Some(advice) => format!("{}: {advice}", self.problem),
+            None => self.problem.clone(),
+        }
+    }
 }
 
 /// How long a job that is retried within seconds must keep failing before its warning is shown.
@@ -192,8 +215,7 @@ impl WarningTracker {
     pub(crate) fn failed_because(&self, kind: Kind, cause: &str) {
         self.failed(kind);
         if let Some(failing) = self.failing.lock().get_mut(&kind) {
-            // Avoid colons: in a warning, the advice follows the first one.
-            failing.cause = Some(cause.replace(": ", ", "));
+            failing.cause = Some(cause.to_owned());
         }
     }
 
@@ -235,7 +257,7 @@ impl WarningTracker {
             let is_shown = (now - *last).as_secs() < seconds
                 && (seconds > QUICK_RETRY_SECONDS || *last - *since >= FAILING_DURATION_MIN);
             let cause = cause.as_ref().map(|cause| format!(" ({cause})")).unwrap_or_default();
-            is_shown.then(|| OperatorWarning { kind, message: format!("{what}{cause}: {advice}") })
+            is_shown.then(|| OperatorWarning::new(kind, format!("{what}{cause}"), advice))
         });
         shown.collect()
     }
@@ -259,6 +281,15 @@ mod tests {
         assert_eq!(shown(12 + QUICK_RETRY_SECONDS), []);
         warnings.failed_at(Kind::Rewrite, at(100));
         assert_eq!(shown(100), [], "it begins anew");
+    }
+
+    #[test]
+    fn a_colon_in_a_cause_stays_out_of_the_advice() {
+        let warnings = WarningTracker::default();
+        warnings.failed_because(Kind::Erasure, "disk: full");
+        let [warning] = &warnings.failures(Instant::now())[..] else { panic!("one has failed") };
+        assert!(warning.problem.ends_with("(disk: full)"), "{warning:?}");
+        assert!(warning.advice.as_ref().is_some_and(|advice| !advice.contains("full)")));
     }
 
     #[test]

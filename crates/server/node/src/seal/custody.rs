@@ -18,7 +18,7 @@ use tonic::Status;
 use crate::{
     commit::{caller::UnverifiedCaller, errors, internal_transactions},
     core::NodeCore,
-    monitoring::warnings::Kind,
+    monitoring::warnings::{Kind, OperatorWarning},
     seal::{ceremony::ShareSubmitError, holder_files, unsealers},
     secrets::{
         lifecycle::NodePhase,
@@ -246,7 +246,7 @@ pub fn status(core: &NodeCore, records: Option<&PlainRecords>) -> v1::SealStatus
 }
 
 /// Returns the warnings about share holders and unsealers.
-pub fn warnings(core: &NodeCore) -> Vec<(Kind, String)> {
+pub fn warnings(core: &NodeCore) -> Vec<OperatorWarning> {
     let records = core.seal.custody_status.records();
     let Some(PlainRecords { seal, cluster, revisions, .. }) = records.as_deref() else {
         return Vec::new();
@@ -254,27 +254,27 @@ pub fn warnings(core: &NodeCore) -> Vec<(Kind, String)> {
     let (mut warnings, proved) =
         (Vec::new(), seal.count_recently_verified_shares(core.cluster.time.present()));
     if proved < seal.threshold.into() && revisions.unseal_mark != Revision::ABSENT {
-        let message = format!(
-            "{proved} shares were proved within a year, but {} are needed: each holder runs `strongroom share verify`",
-            seal.threshold
-        );
-        warnings.push((Kind::Holders, message));
+        let problem =
+            format!("{proved} shares were proved within a year, but {} are needed", seal.threshold);
+        let advice = "each holder runs `strongroom share verify`";
+        warnings.push(OperatorWarning::new(Kind::Holders, problem, advice));
     }
     for name in seal.custody.unsealers.iter().map(|it| &it.name) {
-        let advice = match unsealers::last_status(core, name) {
+        let (problem, advice) = match unsealers::last_status(core, name) {
             unsealers::FAILS => {
-                "fails: `strongroom --profile operator unsealer test` has the reason"
+                ("fails", "`strongroom --profile operator unsealer test` has the reason")
             }
             unsealers::NOT_CONFIGURED => {
-                "is not in this node's configuration: put it there, or remove it"
+                ("is not in this node's configuration", "put it there, or remove it")
             }
             _ => continue,
         };
-        warnings.push((Kind::Unsealer, format!("the unsealer {name} {advice}")));
+        let problem = format!("the unsealer {name} {problem}");
+        warnings.push(OperatorWarning::new(Kind::Unsealer, problem, advice));
     }
     if seal.is_unattended_unseal_blocked(cluster) && core.lifecycle.phase() == NodePhase::Unsealed {
-        let message = "`seal --all` has not reached this node. No unsealer acts until shares have unsealed a node";
-        warnings.push((Kind::Unsealer, message.to_owned()));
+        let problem = "`seal --all` has not reached this node. No unsealer acts until shares have unsealed a node";
+        warnings.push(OperatorWarning::without_advice(Kind::Unsealer, problem));
     }
     warnings
 }
