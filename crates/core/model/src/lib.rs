@@ -47,6 +47,7 @@ pub use crate::review::approvers::has_two_approvers;
 pub use crate::review::effective::{
     AccessQuery, AccessReview, AccessSource, CredentialStatus, EffectivePath, ReviewedPrincipal,
 };
+pub use crate::review::index::AccessIndex;
 pub use crate::review::own_rights::would_deny_read;
 pub use crate::review::waiver_holders::{WaiverHolder, find_waiver_holder};
 pub use crate::review::{

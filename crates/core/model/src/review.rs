@@ -5,6 +5,7 @@ pub(crate) mod approvers;
 pub(crate) mod credentials;
 pub(crate) mod effective;
 mod identity;
+pub(crate) mod index;
 pub(crate) mod own_rights;
 mod reviewed_key;
 mod steps;

@@ -8,15 +8,22 @@
 //!
 //! This module never authorises a request.
 
+mod candidates;
 mod facts;
+mod features;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
 };
 
-pub use self::facts::{AccessFact, TracedAccessPath, trace_access_paths};
+pub use self::{
+    candidates::CandidateSearch,
+    facts::{AccessFact, TracedAccessPath, trace_access_paths},
+    features::{ResourceFeature, ResourceSelection},
+};
 use crate::{
+    actions::Action,
     condition::{Condition, EvaluationScope},
     decide::{ApplicablePolicies, NamedPolicy, PolicyRequest, decide},
     document::{Effect, PolicyDocument, Statement},
@@ -65,15 +72,25 @@ impl fmt::Display for PolicyAccessPath {
     }
 }
 
+/// The values that a caller can set, besides those of the request itself.
+#[derive(Clone, Copy)]
+pub struct ChangeableValues<'a> {
+    /// Further condition keys to treat as open.
+    pub keys: &'a [Key],
+    /// Whether a session of the caller's role can bring tags of its own.
+    pub session_tags: bool,
+}
+
 /// Decides which condition keys are open in one search for access paths.
 #[derive(Clone, Copy)]
 struct OpenKeys<'a> {
-    /// The caller. The tags of a role's sessions differ, but those of a user don't.
+    /// The caller. The sessions of a role differ from each other, but a user is always the same.
     caller: PolicyCaller<'a>,
+    /// The action, which determines the parameters that a request can have.
+    action: Action,
     /// Whether the request names an existing resource, whose aliases, tags and boundary are known.
     is_resource_known: bool,
-    /// Further keys to treat as open, because the caller can change their values.
-    changeable: &'a [Key],
+    changeable: ChangeableValues<'a>,
 }
 
 /// Returns every statement or grant by which the caller may perform the action on the resource.
@@ -82,8 +99,8 @@ pub fn find_access_paths(
     request: &PolicyRequest<'_>,
     policies: &ApplicablePolicies<'_>,
 ) -> Vec<PolicyAccessPath> {
-    let open = OpenKeys { caller: request.caller, is_resource_known: false, changeable: &[] };
-    find_paths(request, policies, open)
+    let changeable = ChangeableValues { keys: &[], session_tags: true };
+    find_paths(request, policies, OpenKeys::new(request, false, changeable))
 }
 
 /// Finds the access paths with the given choice of open condition keys.
@@ -162,7 +179,8 @@ fn find_paths(
     let alone: Vec<_> = grants.iter().map(|grant| [grant]).collect();
     let denying = only(&|_| false);
     for (grant, alone) in policies.grants.iter().zip(&alone) {
-        if allows(&denying, alone) {
+        // The waiver needs no grant, so the evaluator allows it beside any.
+        if grant.has_action(request.action) && allows(&denying, alone) {
             let open = (*grant != alone[0]).then_some(&context);
             let (origin, label) =
                 (PathOrigin::Grant(grant.id().to_owned()), format!("grant {}", grant.id()));
@@ -255,7 +273,15 @@ impl BestCaseDocument {
     }
 }
 
-impl OpenKeys<'_> {
+impl<'a> OpenKeys<'a> {
+    fn new(
+        request: &PolicyRequest<'a>,
+        is_resource_known: bool,
+        changeable: ChangeableValues<'a>,
+    ) -> Self {
+        Self { caller: request.caller, action: request.action, is_resource_known, changeable }
+    }
+
     /// Returns a statement without its open conditions, and the keys of those conditions. Returns
     /// `None` if it applies to no request.
     fn best_case(
@@ -279,7 +305,7 @@ impl OpenKeys<'_> {
         let needs_missing_alias = |condition: &&Condition| {
             condition.key == Key::RequestAlias
                 && self.is_resource_known
-                && !self.changeable.contains(&Key::ResourceAliases)
+                && !self.changeable.keys.contains(&Key::ResourceAliases)
                 && self.variables(condition.texts().iter()).next().is_none()
                 && !facts::holds_for_any_name_of_key(condition, original.effect, request.values)
         };
@@ -309,11 +335,27 @@ impl OpenKeys<'_> {
 
     /// Whether a condition key's value can differ between one caller's requests for one resource.
     fn has(self, key: Key) -> bool {
+        let is_session = matches!(self.caller, PolicyCaller::RoleSession { .. });
         match key {
-            _ if self.changeable.contains(&key) => true,
-            Key::FederatedProvider | Key::PrincipalTag | Key::SourceIdentity | Key::UserId => {
-                matches!(self.caller, PolicyCaller::RoleSession { .. })
-            }
+            _ if self.changeable.keys.contains(&key) => true,
+            Key::FederatedProvider | Key::SourceIdentity | Key::UserId => is_session,
+            Key::PrincipalTag => is_session && self.changeable.session_tags,
+            // A caller can't choose a parameter that the operation lacks, such as the encryption
+            // context of `Sign`.
+            Key::DataKeyPairSpec
+            | Key::EncryptionAlgorithm
+            | Key::EncryptionContext
+            | Key::EncryptionContextKeys
+            | Key::KeyAgreementAlgorithm
+            | Key::MacAlgorithm
+            | Key::MessageType
+            | Key::ReEncryptOnSameKey
+            | Key::RequestAlias
+            | Key::SigningAlgorithm
+            | Key::SshCertificateType
+            | Key::SshExtensions
+            | Key::SshLifetimeSeconds
+            | Key::SshPrincipal => self.action.has_condition_key_in_aws(key),
             Key::PermissionsBoundary | Key::RoleResourceTag => !self.is_resource_known,
             Key::CallerAccount
             | Key::CustomerMasterKeySpec

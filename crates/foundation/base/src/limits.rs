@@ -180,6 +180,11 @@ pub const EVENTS_PAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Maximum number of concurrent searches of the audit log and of keys on one node. Each keeps a
 /// thread busy.
 pub const SEARCHES_MAX: usize = 8;
+/// The memory that a node's index for reviews of access takes for the names, tags and aliases of keys.
+/// That is enough for about 200,000 keys. With more, a review examines every key for every principal.
+pub const ACCESS_INDEX_BYTES_MAX: usize = 128 * 1024 * 1024;
+/// If a principal's policies can concern more keys than this, a review examines it on every key.
+pub const ACCESS_CANDIDATES_MAX: usize = 65_536;
 /// Default page size for audit events (AWS CloudTrail, `LookupEvents`: 50).
 pub const EVENTS_PAGE_DEFAULT: usize = 50;
 /// The number of audit leaves to scan before a page may end early, with a token to continue. This

@@ -1,5 +1,6 @@
 //! This node's copy of the state: what it stores, and what it learns from its own `apply`.
 
+pub mod access_index;
 pub mod allowed_location;
 pub mod backups;
 pub mod certificates;

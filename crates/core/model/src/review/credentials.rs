@@ -38,8 +38,13 @@ impl TokenIndex {
         ctx: &DecisionContext<'_>,
         list_rows: ListRows<'_>,
     ) -> Result<Self, ReadError> {
+        Self::of_rows(ctx, list_rows(RowTable::Tokens)?)
+    }
+
+    /// Reads the tokens in these rows.
+    pub(super) fn of_rows(ctx: &DecisionContext<'_>, rows: Vec<RowId>) -> Result<Self, ReadError> {
         let mut by_user = BTreeMap::<_, Vec<_>>::new();
-        for row in list_rows(RowTable::Tokens)? {
+        for row in rows {
             let token = ReadSet::default().find::<TokenRecord>(ctx.rows, row)?;
             if let Some(token) = token.filter(|token| !token.is_expired(ctx.latest_time())) {
                 by_user.entry(token.principal).or_default().push(row);

@@ -5,25 +5,27 @@ use std::sync::{Arc, LazyLock};
 
 use strongroom_audit::Operation;
 use strongroom_policy::{
-    self as policy, Action, ApplicablePolicies, NamedPolicy, PolicyDocument, PolicyKind,
-    PolicyRequest, TracedAccessPath, WAIVER_ACTION, trace_access_paths,
+    self as policy, Action, ActionSet, ApplicablePolicies, CandidateSearch, ChangeableValues, NamedPolicy, PolicyDocument, PolicyKind,
+    PolicyRequest, ResourceSelection, TracedAccessPath, WAIVER_ACTION, trace_access_paths,
 };
 
-use super::reviewed_key::ReviewedKey;
+use super::{index::ResourceKind, reviewed_key::ReviewedKey};
 use crate::{
     Role,
     access::{
         AuthenticatedCaller,
         entities::IamEntity,
         rights::{AccessRequest, AccessTarget, CallerPolicies, LoadedPolicy, require_fixed_role},
+        sessions::Session,
         simulate::{operation_of, simulated_caller},
         waiver::alias_arns,
     },
     decision::DecisionReader,
     decision_context::DecisionContext,
     rows::{
-        Principal, PrincipalAttachments,
+        Principal, PrincipalAttachments, PrincipalKind, RoleTrust,
         read::{FoundRow, ReadError},
+        tables::RowId,
     },
 };
 
@@ -34,6 +36,8 @@ pub(super) type Paths = Vec<TracedAccessPath>;
 pub(super) struct Identity {
     pub(super) caller: AuthenticatedCaller,
     pub(super) policies: CallerPolicies,
+    /// Whether this is a role whose trust policy can let a session bring tags.
+    has_session_tags: bool,
 }
 
 /// A hypothetical change of what the evaluator sees. The default changes nothing.
@@ -62,6 +66,20 @@ impl Premise {
             LazyLock::new(|| Arc::new((String::new(), all_actions(PolicyKind::Managed, ""))));
         Self { added: vec![LoadedPolicy::Draft(Arc::clone(&ALL_KEYS))], ..Self::default() }
     }
+
+    /// The caller can give the key any aliases.
+    pub(super) fn any_aliases() -> Self {
+        Self { changeable: &[policy::Key::ResourceAliases], ..Self::default() }
+    }
+
+    /// Returns the identity-based policies that apply instead of the `present` ones.
+    fn identity<'a>(&'a self, present: &[NamedPolicy<'a>]) -> Vec<NamedPolicy<'a>> {
+        let is_kept = |policy: &NamedPolicy<'_>| {
+            !self.removes_all && !self.removed.iter().any(|name| name == policy.name)
+        };
+        let kept = present.iter().copied().filter(is_kept);
+        kept.chain(self.added.iter().map(LoadedPolicy::as_named_policy)).collect()
+    }
 }
 
 /// Builds a policy that allows every action on keys. `principal` is a further element, with its
@@ -84,8 +102,63 @@ impl Identity {
         session_name: &str,
     ) -> Result<Self, ReadError> {
         let caller = simulated_caller(ctx, rows, role, session_name, None);
-        let policies = CallerPolicies::read(&mut DecisionReader::for_cluster(ctx), &caller)?;
-        Ok(Self { caller, policies })
+        let mut reader = DecisionReader::for_cluster(ctx);
+        let policies = CallerPolicies::read(&mut reader, &caller)?;
+        let trust = match caller.principal.kind {
+            PrincipalKind::Role => reader.find::<RoleTrust>(RowId::principal(caller.principal.id))?,
+            PrincipalKind::User => None,
+        };
+        let has_session_tags = trust.is_some_and(|own| own.document.can_allow(Action::TagSession));
+        Ok(Self { caller, policies, has_session_tags })
+    }
+
+    /// Like [`Self::read`], for any session of a role.
+    pub(super) fn of_principal(
+        ctx: &DecisionContext<'_>,
+        principal: &FoundRow<Principal>,
+        role: Role,
+    ) -> Result<Self, ReadError> {
+        let attachments =
+            DecisionReader::for_cluster(ctx).must_find(RowId::principal(principal.id))?;
+        Self::read(ctx, (principal, &attachments), role, Session::SIMULATED_NAME)
+    }
+
+    /// Returns the fixed role with which this identity calls as `other`. A token's role limits the
+    /// sessions that it begins, but not a new credential of another user.
+    pub(super) fn role_when_calling_as(&self, other: &Principal) -> Role {
+        let ceiling = self.caller.role_ceiling().filter(|_| other.kind == PrincipalKind::Role);
+        ceiling.unwrap_or(Role::Policy)
+    }
+
+    fn changeable(&self, premise: &Premise) -> ChangeableValues<'static> {
+        ChangeableValues { keys: premise.changeable, session_tags: self.has_session_tags }
+    }
+
+    /// Selects at least those resources of a kind on which one of the actions has an access path. The
+    /// premise must not be about a key's policy or grants.
+    pub(super) fn select(
+        &self,
+        ctx: &DecisionContext<'_>,
+        kind: ResourceKind,
+        actions: ActionSet,
+        premise: &Premise,
+    ) -> Result<ResourceSelection, ReadError> {
+        let (mut reader, stem) = (DecisionReader::for_cluster(ctx), kind.arn_stem(ctx));
+        // This evaluation only supplies the caller's policies and values, so any action will do.
+        let request = AccessRequest::new(Operation::WhoAmI, Action::WhoAmI);
+        let target = (Action::WhoAmI, AccessTarget::Account);
+        self.policies.evaluate(&mut reader, &self.caller, request, target, |evaluation| {
+            let identity = premise.identity(evaluation.policies.identity);
+            let boundary = evaluation.policies.boundary.filter(|_| !premise.removes_boundary);
+            let policies =
+                ApplicablePolicies { identity: &identity, boundary, ..ApplicablePolicies::default() };
+            let search =
+                CandidateSearch::new(&evaluation.request, self.changeable(premise), &stem, actions);
+            ResourceSelection::any_of([
+                search.by_identity(&policies),
+                search.by_resource_policy(self.caller.principal.tags.iter()),
+            ])
+        })
     }
 
     /// Returns the access paths for an action on a key.
@@ -159,12 +232,7 @@ impl Identity {
         };
         self.policies.evaluate(&mut reader, &self.caller, request, (action, target), |evaluation| {
             let present = evaluation.policies;
-            let is_kept = |it: &NamedPolicy<'_>| {
-                !premise.removes_all && !premise.removed.iter().any(|name| name == it.name)
-            };
-            let kept = present.identity.iter().copied().filter(is_kept);
-            let identity: Vec<_> =
-                kept.chain(premise.added.iter().map(LoadedPolicy::as_named_policy)).collect();
+            let identity = premise.identity(present.identity);
             let grant = premise.has_grant.then(|| {
                 let (grantee, name) = (evaluation.request.caller.arn(), action.name());
                 policy::Grant::new("", grantee, None, name.strip_prefix("kms:"), None).ok()
@@ -179,11 +247,11 @@ impl Identity {
                 grants: &grants,
                 session: present.session,
             };
-            let mut paths = trace_access_paths(&evaluation.request, &policies, premise.changeable);
+            let mut paths = trace_access_paths(&evaluation.request, &policies, self.changeable(premise));
             // A statement waives nothing for a key unless it also covers each of its aliases.
             for alias in &aliases {
                 let request = PolicyRequest { resource: alias, ..evaluation.request };
-                let of_alias = trace_access_paths(&request, &policies, premise.changeable);
+                let of_alias = trace_access_paths(&request, &policies, self.changeable(premise));
                 paths.retain(|own| {
                     of_alias.iter().any(|other| other.path.origin == own.path.origin)
                 });

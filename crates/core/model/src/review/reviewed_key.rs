@@ -1,10 +1,13 @@
 //! A key under review, with what is read once for all principals.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::LazyLock,
+};
 
 use strongroom_base::KeyId;
 use strongroom_crypto::KeyUsage;
-use strongroom_policy::{AccessLevel, Action, ActionResourceType, PolicyCaller, WAIVER_ACTION};
+use strongroom_policy::{AccessLevel, Action, ActionResourceType, ActionSet, PolicyCaller, WAIVER_ACTION};
 
 use crate::{
     algorithms::can_be_granted,
@@ -37,6 +40,46 @@ const USES: [Action; 16] = [
     Action::SignSshCertificate,
 ];
 
+/// The actions that change a key, and the waiver of the second person.
+///
+/// Retiring a grant only ends access, and only another region synchronises a key, so those two are
+/// left out.
+static CHANGES: LazyLock<Vec<Action>> = LazyLock::new(|| {
+    let is_change = |action: &Action| {
+        action.resource() == ActionResourceType::Key
+            && !matches!(action.access_level(), AccessLevel::List | AccessLevel::Read)
+            && !matches!(action, Action::RetireGrant | Action::SynchronizeMultiRegionKey)
+            && !USES.contains(action)
+    };
+    Action::ALL.iter().copied().filter(is_change).chain([WAIVER_ACTION]).collect()
+});
+
+pub(super) static USE_ACTIONS: LazyLock<ActionSet> = LazyLock::new(|| USES.into_iter().collect());
+/// The actions that a review lists for some kind of key.
+pub(super) static REVIEWED_ACTIONS: LazyLock<ActionSet> =
+    LazyLock::new(|| USES.iter().chain(CHANGES.iter()).copied().collect());
+/// The actions that change a key's aliases. A review lists them only as steps.
+pub(super) static ALIAS_ACTIONS: LazyLock<ActionSet> = LazyLock::new(|| {
+    [Action::CreateAlias, Action::UpdateAlias, Action::DeleteAlias].into_iter().collect()
+});
+/// Every action that a review evaluates on a key.
+pub(super) static KEY_ACTIONS: LazyLock<ActionSet> =
+    LazyLock::new(|| REVIEWED_ACTIONS.union(*ALIAS_ACTIONS));
+
+/// Reads the grants on a key, by grantee.
+pub(super) fn read_grantees(
+    ctx: &DecisionContext<'_>,
+    key: &Key,
+) -> Result<Vec<FoundRow<GranteeGrants>>, ReadError> {
+    if !key.has_grants {
+        return Ok(Vec::new());
+    }
+    let listed = DecisionReader::for_cluster(ctx).find::<KeyGrants>(RowId::key(key.id))?;
+    // Each grantee gets its own reader, because a read set is searched from its start.
+    let rows = listed.iter().flat_map(|all| &all.0);
+    rows.map(|row| DecisionReader::for_cluster(ctx).must_find(*row)).collect()
+}
+
 /// A key, with the principals that its policy and grants name.
 pub(super) struct ReviewedKey {
     pub(super) row: FoundRow<Key>,
@@ -50,6 +93,8 @@ pub(super) struct ReviewedKey {
     pub(super) sessions: BTreeMap<String, BTreeSet<String>>,
     /// The actions that use this kind of key.
     pub(super) uses: Vec<Action>,
+    /// The key's aliases that the reviewer may list.
+    pub(super) visible_aliases: Vec<String>,
 }
 
 impl ReviewedKey {
@@ -59,8 +104,7 @@ impl ReviewedKey {
         let Some(row) = reader.find::<Key>(RowId::key(id))? else { return Ok(None) };
         let policy = reader.find::<KeyPolicy>(RowId::key(id))?;
         let (mut grantees, mut grant_names) = (BTreeSet::new(), BTreeMap::new());
-        for grantee in reader.find::<KeyGrants>(RowId::key(id))?.iter().flat_map(|all| &all.0) {
-            let found = DecisionReader::for_cluster(ctx).must_find::<GranteeGrants>(*grantee)?;
+        for found in read_grantees(ctx, &row)? {
             grantees.insert(found.grantee.clone());
             grant_names.extend(found.grants.iter().map(|it| (it.id.to_string(), it.name.clone())));
         }
@@ -79,7 +123,7 @@ impl ReviewedKey {
             name => name.is_some_and(|name| can_be_granted(name, row.spec, row.usage)),
         };
         let uses = USES.into_iter().filter(is_supported).collect();
-        Ok(Some(Self { row, policy, grantees, grant_names, sessions, uses }))
+        Ok(Some(Self { row, policy, grantees, grant_names, sessions, uses, visible_aliases: Vec::new() }))
     }
 
     /// Whether callers can change the key's policy, grants, tags and aliases.
@@ -88,19 +132,7 @@ impl ReviewedKey {
     }
 
     /// Returns the actions that use or change the key, and the waiver of the second person.
-    ///
-    /// Retiring a grant only ends access, and only another region synchronises a key, so those two
-    /// are left out.
     pub(super) fn reviewed_actions(&self) -> impl Iterator<Item = Action> {
-        static CHANGES: std::sync::LazyLock<Vec<Action>> = std::sync::LazyLock::new(|| {
-            let is_change = |action: &Action| {
-                action.resource() == ActionResourceType::Key
-                    && !matches!(action.access_level(), AccessLevel::List | AccessLevel::Read)
-                    && !matches!(action, Action::RetireGrant | Action::SynchronizeMultiRegionKey)
-                    && !USES.contains(action)
-            };
-            Action::ALL.iter().copied().filter(is_change).chain([WAIVER_ACTION]).collect()
-        });
         self.uses.iter().chain(CHANGES.iter()).copied()
     }
 
@@ -113,5 +145,21 @@ impl ReviewedKey {
                 .policy
                 .as_ref()
                 .is_some_and(|it| it.document.can_allow_caller(action, caller, false))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use strongroom_audit::{AuditEventKind, Operation};
+    use strongroom_policy::required_actions;
+
+    use super::*;
+
+    #[test]
+    fn the_uses_are_those_of_the_table_of_operations() {
+        let uses = Operation::ALL.iter().filter(|operation| operation.kind() == AuditEventKind::Use);
+        let actions = uses.flat_map(|operation| required_actions(*operation)).copied();
+        let on_keys = actions.filter(|action| action.resource() == ActionResourceType::Key);
+        assert_eq!(BTreeSet::from_iter(on_keys.map(Action::name)), USES.map(Action::name).into());
     }
 }

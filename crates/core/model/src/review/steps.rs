@@ -3,11 +3,13 @@
 //! A step is a call that the evaluator allows, together with the premise that the call would
 //! establish. Chains of two or more changes are not followed.
 
+use std::collections::BTreeSet;
+
 use strongroom_policy::{Action, Key as ConditionKey, PathOrigin};
 
 use super::{
-    ListRows,
     identity::{Identity, Paths, Premise},
+    index::{IndexReader, ResourceKind},
     reviewed_key::ReviewedKey,
 };
 use crate::{
@@ -22,7 +24,7 @@ use crate::{
     rows::{
         Group, Principal, PrincipalKind, RoleTrust,
         read::{FoundRow, ReadError},
-        tables::{RowId, RowTable},
+        tables::RowId,
     },
 };
 
@@ -51,16 +53,15 @@ pub(super) fn steps_on_key(
     key: &ReviewedKey,
 ) -> Result<Vec<Step>, ReadError> {
     let tags = || Premise { changeable: &[ConditionKey::ResourceTag], ..Premise::default() };
-    let aliases = || Premise { changeable: &[ConditionKey::ResourceAliases], ..Premise::default() };
     let mut steps = Vec::new();
     for (action, premise) in [
         (Action::CreateGrant, Premise { has_grant: true, ..Premise::default() }),
         (Action::PutKeyPolicy, Premise { replaces_key_policy: true, ..Premise::default() }),
         (Action::TagResource, tags()),
         (Action::UntagResource, tags()),
-        (Action::CreateAlias, aliases()),
-        (Action::UpdateAlias, aliases()),
-        (Action::DeleteAlias, aliases()),
+        (Action::CreateAlias, Premise::any_aliases()),
+        (Action::UpdateAlias, Premise::any_aliases()),
+        (Action::DeleteAlias, Premise::any_aliases()),
     ] {
         let mut paths = identity.paths_to_key(ctx, action, key, &Premise::default())?;
         // A grant lets its grantee pass on only what that grant allows already.
@@ -74,24 +75,23 @@ pub(super) fn steps_on_key(
 }
 
 /// Collects the steps of one identity that don't depend on a key.
-pub(super) struct StepSearch<'a> {
+pub(super) struct StepSearch<'a, 'i> {
     ctx: &'a DecisionContext<'a>,
     identity: &'a Identity,
-    list_rows: ListRows<'a>,
+    index: &'a IndexReader<'i>,
     steps: Vec<Step>,
 }
 
-impl<'a> StepSearch<'a> {
-    /// Returns the steps that change users, roles, groups or policies, or that assume one of
-    /// `roles`. Those that create credentials for others come last.
+impl<'a, 'i> StepSearch<'a, 'i> {
+    /// Returns the steps that change users, roles, groups or policies, or that assume a role. Those
+    /// that create credentials for others come last.
     pub(super) fn run(
         ctx: &'a DecisionContext<'a>,
         identity: &'a Identity,
-        roles: &[RoleWithTrust],
-        list_rows: ListRows<'a>,
+        index: &'a IndexReader<'i>,
     ) -> Result<Vec<Step>, ReadError> {
-        let mut search = Self { ctx, identity, list_rows, steps: Vec::new() };
-        search.add_roles(roles)?;
+        let mut search = Self { ctx, identity, index, steps: Vec::new() };
+        search.add_roles()?;
         search.add_own_changes()?;
         search.add_policy_changes()?;
         search.add_group_changes()?;
@@ -103,6 +103,13 @@ impl<'a> StepSearch<'a> {
     fn may_call(&self, action: Action) -> bool {
         let mut names = action.counterparts().iter().chain([&action]);
         names.any(|it| self.identity.policies.can_allow(*it))
+    }
+
+    /// Returns the rows of a kind on which the identity might perform an action, in ascending order.
+    fn candidates(&self, kind: ResourceKind, action: Action) -> Result<Vec<RowId>, ReadError> {
+        let actions = [action].into_iter().collect();
+        let selection = self.identity.select(self.ctx, kind, actions, &Premise::default())?;
+        self.index.candidates(kind, &selection)
     }
 
     /// Adds a step, if the identity may perform the `iam:` action on `entity`.
@@ -127,13 +134,14 @@ impl<'a> StepSearch<'a> {
     }
 
     /// Adds a step for each role that the identity may assume.
-    fn add_roles(&mut self, roles: &[RoleWithTrust]) -> Result<(), ReadError> {
+    fn add_roles(&mut self) -> Result<(), ReadError> {
         let (action, identity) = (Action::AssumeRole, self.identity);
         let (caller, by_account) = (identity.policies.policy_caller(), self.may_call(action));
         let may_trust =
-            |it: &&RoleWithTrust| it.trust.document.can_allow_caller(action, caller, by_account);
-        for found in roles.iter().filter(may_trust) {
-            let target = AccessTarget::Role { arn: &found.arn(self.ctx), found: Some(found) };
+            |role: &RoleWithTrust| role.trust.document.can_allow_caller(action, caller, by_account);
+        for row in self.candidates(ResourceKind::Role, action)? {
+            let Some(found) = read_role(self.ctx, row)?.filter(may_trust) else { continue };
+            let target = AccessTarget::Role { arn: &found.arn(self.ctx), found: Some(&found) };
             let paths = identity.paths(self.ctx, action, target, &Premise::default())?;
             if !paths.is_empty() && found.role.id != identity.caller.principal_id() {
                 let effect = StepEffect::CallsAs(found.role.clone());
@@ -224,12 +232,10 @@ impl<'a> StepSearch<'a> {
     fn add_group_changes(&mut self) -> Result<(), ReadError> {
         let caller = &self.identity.caller;
         let groups = &caller.attachments.rules.groups;
-        let rows = match self.may_call(Action::IamAddUserToGroup) {
-            true if caller.principal.kind == PrincipalKind::User => {
-                (self.list_rows)(RowTable::Groups)?
-            }
-            _ => groups.iter().map(|name| group_row(self.ctx, name)).collect(),
-        };
+        let mut rows = BTreeSet::from_iter(groups.iter().map(|name| group_row(self.ctx, name)));
+        if caller.principal.kind == PrincipalKind::User && self.may_call(Action::IamAddUserToGroup) {
+            rows.extend(self.candidates(ResourceKind::Group, Action::IamAddUserToGroup)?);
+        }
         for row in rows {
             let mut reader = DecisionReader::for_cluster(self.ctx);
             let Some(group) = reader.find::<Group>(row)? else { continue };
@@ -273,10 +279,11 @@ impl<'a> StepSearch<'a> {
             }));
         }
         let actions = [Action::IamCreateAccessKey, Action::IamCreateToken];
-        if !actions.iter().any(|action| self.may_call(*action)) {
-            return Ok(());
+        let mut rows = BTreeSet::new();
+        for action in actions.into_iter().filter(|action| self.may_call(*action)) {
+            rows.extend(self.candidates(ResourceKind::Principal, action)?);
         }
-        for row in (self.list_rows)(RowTable::Principals)? {
+        for row in rows {
             let found = DecisionReader::for_cluster(self.ctx).find::<Principal>(row)?;
             let is_other_user = |it: &FoundRow<Principal>| {
                 it.kind == PrincipalKind::User && it.id != self.identity.caller.principal_id()
@@ -299,17 +306,12 @@ fn name_of(principal: &Principal) -> String {
     format!("{}/{}", principal.kind.name(), principal.name)
 }
 
-/// Reads every role with its trust policy.
-pub(super) fn read_roles(
+/// Reads a role with its trust policy. Returns `None` for a user, or for a role that was deleted.
+pub(super) fn read_role(
     ctx: &DecisionContext<'_>,
-    list_rows: ListRows<'_>,
-) -> Result<Vec<RoleWithTrust>, ReadError> {
-    let read = |row: RowId| {
-        let mut reader = DecisionReader::for_cluster(ctx);
-        let role = reader.find::<Principal>(row)?.filter(|role| !role.deleted);
-        Ok(role
-            .zip(reader.find::<RoleTrust>(row)?)
-            .map(|(role, trust)| RoleWithTrust { role, trust }))
-    };
-    list_rows(RowTable::RoleTrusts)?.into_iter().map(read).filter_map(Result::transpose).collect()
+    row: RowId,
+) -> Result<Option<RoleWithTrust>, ReadError> {
+    let mut reader = DecisionReader::for_cluster(ctx);
+    let role = reader.find::<Principal>(row)?.filter(|role| !role.deleted);
+    Ok(role.zip(reader.find::<RoleTrust>(row)?).map(|(role, trust)| RoleWithTrust { role, trust }))
 }

@@ -9,30 +9,36 @@ use crate::{
     access::{
         AuthenticatedCaller,
         entities::IamEntity,
+        groups::{GroupName, get_group},
         iam::permit_iam,
         listing::{KeyReadScope, ListScope},
+        principals::PrincipalReference,
         rights::{
             AccessRequest, AccessTarget, CallerPolicies, check_operation_allowed, require_no_denial,
         },
+        trust::{get_role, view_role},
     },
     decision::{DecisionReader, ReadOutcome, or_return},
     decision_context::DecisionContext,
     references::KeyReference,
-    rows::{Principal, read::ReadError},
+    rows::{KeyAliases, Principal, read::ReadError, tables::RowId},
 };
 
 /// The caller of `ListEffectiveAccess`, and what its rights let it see.
 pub(super) struct Reviewer<'a> {
     ctx: &'a DecisionContext<'a>,
-    pub(super) caller: &'a AuthenticatedCaller,
+    /// `None` for the holders of the shares, who can read every row anyway.
+    caller: Option<&'a AuthenticatedCaller>,
     /// Whether the reviewer may simulate every user and role.
     pub(super) simulates_all: bool,
     /// Whether the reviewer may list every user and role.
     pub(super) lists_all: bool,
     /// Whether the reviewer may list every key.
-    lists_keys: bool,
+    pub(super) lists_keys: bool,
     /// The users whose tokens the reviewer may list.
     token_scope: Option<ListScope>,
+    /// The aliases that the reviewer may list.
+    alias_scope: Option<ListScope>,
 }
 
 impl<'a> Reviewer<'a> {
@@ -64,26 +70,71 @@ impl<'a> Reviewer<'a> {
         }
         Ok(Ok(Self {
             ctx,
-            caller,
+            caller: Some(caller),
             simulates_all,
             lists_all: may(Operation::ListUsers)? && may(Operation::ListRoles)?,
             lists_keys: may(Operation::ListKeys)?,
             token_scope: ListScope::new(ctx, caller, Operation::ListTokens, "")?.ok(),
+            alias_scope: ListScope::new(ctx, caller, Operation::ListAliases, "")?.ok(),
         }))
     }
 
-    /// Whether the reviewer may list the users of a key.
-    pub(super) fn may_review(&self, key: &KeyReference) -> Result<bool, ReadError> {
-        Ok(require_iam_released(&mut DecisionReader::for_cluster(self.ctx), self.caller)?.is_ok()
-            && KeyReadScope::new(self.ctx, self.caller, Operation::ListKeyUsers, Some(key))?
-                .is_ok())
+    /// Returns a reviewer from whom nothing is hidden.
+    pub(super) fn unrestricted(ctx: &'a DecisionContext<'a>) -> Self {
+        Self {
+            ctx,
+            caller: None,
+            simulates_all: true,
+            lists_all: true,
+            lists_keys: true,
+            token_scope: Some(ListScope::EVERYTHING),
+            alias_scope: Some(ListScope::EVERYTHING),
+        }
+    }
+
+    /// Whether the reviewer may list the users of a key, or with `None` of every key.
+    pub(super) fn may_review(&self, key: Option<&KeyReference>) -> Result<bool, ReadError> {
+        let Some(caller) = self.caller else { return Ok(true) };
+        Ok(require_iam_released(&mut DecisionReader::for_cluster(self.ctx), caller)?.is_ok()
+            && KeyReadScope::new(self.ctx, caller, Operation::ListKeyUsers, key)?.is_ok())
     }
 
     /// Whether the reviewer may learn that a key exists.
     pub(super) fn may_find(&self, key: KeyId) -> Result<bool, ReadError> {
-        let key = Some(&KeyReference::Id(key));
-        Ok(self.lists_keys
-            || check_operation_allowed(self.ctx, self.caller, Operation::DescribeKey, key)?.is_ok())
+        Ok(self.lists_keys || self.may_call(Operation::DescribeKey, Some(&KeyReference::Id(key)))?)
+    }
+
+    /// Whether the reviewer may perform an operation, on `key` if one is given.
+    pub(super) fn may_call(
+        &self,
+        operation: Operation,
+        key: Option<&KeyReference>,
+    ) -> Result<bool, ReadError> {
+        let Some(caller) = self.caller else { return Ok(true) };
+        Ok(check_operation_allowed(self.ctx, caller, operation, key)?.is_ok())
+    }
+
+    /// Returns those of a key's aliases that the reviewer may list.
+    pub(super) fn visible_aliases(&self, key: KeyId) -> Result<Vec<String>, ReadError> {
+        let Some(scope) = &self.alias_scope else { return Ok(Vec::new()) };
+        let found = DecisionReader::for_cluster(self.ctx).find::<KeyAliases>(RowId::key(key))?;
+        let names = found.iter().flat_map(|aliases| &aliases.0);
+        Ok(names.filter(|name| scope.includes_alias(name)).cloned().collect())
+    }
+
+    /// Whether the reviewer is denied a group. One that does not exist is not hidden.
+    pub(super) fn is_group_hidden(&self, name: &GroupName) -> Result<bool, ReadError> {
+        let Some(caller) = self.caller else { return Ok(false) };
+        Ok(get_group(self.ctx, caller, name)?.is_err_and(|refusal| refusal.is_denial()))
+    }
+
+    /// Returns a role's trust policy, if the reviewer may read it.
+    pub(super) fn trust_policy(&self, role: &Principal) -> Result<Option<String>, ReadError> {
+        let view = match self.caller {
+            Some(caller) => get_role(self.ctx, caller, &PrincipalReference::Id(role.id))?.ok(),
+            None => view_role(self.ctx, &ListScope::EVERYTHING, RowId::principal(role.id))?,
+        };
+        Ok(view.map(|view| view.trust_policy))
     }
 
     /// Whether the reviewer may learn what a principal can do besides using keys.
@@ -104,8 +155,9 @@ impl<'a> Reviewer<'a> {
     }
 
     fn may(&self, operation: Operation, action: Action, on: &Principal) -> Result<bool, ReadError> {
-        let mut reader = DecisionReader::for_caller(self.ctx, self.caller);
+        let Some(caller) = self.caller else { return Ok(true) };
+        let mut reader = DecisionReader::for_caller(self.ctx, caller);
         let request = AccessRequest::new(operation, action);
-        Ok(permit_iam(&mut reader, self.caller, request, IamEntity::Principal(on))?.is_ok())
+        Ok(permit_iam(&mut reader, caller, request, IamEntity::Principal(on))?.is_ok())
     }
 }

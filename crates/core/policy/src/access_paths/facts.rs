@@ -5,7 +5,7 @@
 
 use std::{cell::RefCell, collections::BTreeSet, ops::ControlFlow};
 
-use super::{OpenKeys, PolicyAccessPath, find_paths};
+use super::{ChangeableValues, OpenKeys, PolicyAccessPath, find_paths};
 use crate::{
     condition::{Condition, EvaluationScope},
     decide::{ApplicablePolicies, PolicyRequest},
@@ -37,14 +37,14 @@ pub struct TracedAccessPath {
 
 /// Returns the caller's access paths to an existing resource, each with the facts that it needs.
 ///
-/// Conditions on the keys in `changeable` count as met, because the caller can set their values.
+/// Conditions on the `changeable` values count as met, because the caller can set them.
 #[must_use]
 pub fn trace_access_paths(
     request: &PolicyRequest<'_>,
     policies: &ApplicablePolicies<'_>,
-    changeable: &[Key],
+    changeable: ChangeableValues<'_>,
 ) -> Vec<TracedAccessPath> {
-    let open = OpenKeys { caller: request.caller, is_resource_known: true, changeable };
+    let open = OpenKeys::new(request, true, changeable);
     let search = |hidden: &BTreeSet<AccessFact>| {
         let values = MaskedValues { values: request.values, hidden, read: RefCell::default() };
         let paths = find_paths(&PolicyRequest { values: &values, ..*request }, policies, open);
@@ -59,7 +59,7 @@ pub fn trace_access_paths(
                 hidden.remove(fact);
             }
         }
-        path.conditions.retain(|key| !changeable.contains(&Key::parse(key).0));
+        path.conditions.retain(|key| !changeable.keys.contains(&Key::parse(key).0));
         TracedAccessPath { path, facts: &read - &hidden }
     };
     paths.into_iter().map(trace).collect()
@@ -98,7 +98,7 @@ impl ConditionValues for MaskedValues<'_> {
 }
 
 /// Returns all values of a condition key as text.
-fn texts_of(values: &dyn ConditionValues, key: Key, name: &str) -> Vec<String> {
+pub(super) fn texts_of(values: &dyn ConditionValues, key: Key, name: &str) -> Vec<String> {
     let mut texts = Vec::new();
     values.each_value(key, name, &mut |value| {
         texts.extend(value.text().map(String::from));

@@ -18,7 +18,7 @@ use strongroom_state::{ScanOrder, TablesError, new_material};
 use strongroom_storage::StateDb;
 use strongroom_store_proto::store::{self, guard::Expect};
 
-use super::parsed_keys::ParsedKeyCache;
+use super::{access_index::AccessIndexCache, parsed_keys::ParsedKeyCache};
 use crate::secrets::{RowCipher, work_deadline::WorkDeadline};
 
 /// The table and row id under which a decrypted row is cached.
@@ -49,6 +49,8 @@ pub struct RowCache {
     rows: Cache<RowCacheKey, CachedRow, RowSizeWeighter>,
     /// The recently parsed private keys, which are evicted together with their key's row.
     pub(super) parsed_keys: ParsedKeyCache,
+    /// The index for reviews of access, which is made of decrypted rows.
+    pub access_index: Arc<AccessIndexCache>,
     /// Incremented at the end of each change that `apply` reports. A row that was read before a change is not
     /// cached after it.
     changes: AtomicU64,
@@ -64,6 +66,7 @@ impl Default for RowCache {
         Self {
             rows: Cache::with_weighter(rows, rows as u64, RowSizeWeighter),
             parsed_keys: ParsedKeyCache::default(),
+            access_index: Arc::default(),
             changes: AtomicU64::new(0),
             changing: RwLock::default(),
             hits: AtomicU64::new(0),
@@ -78,6 +81,7 @@ impl RowCache {
         let _changing = self.changing.write();
         for key in rows {
             self.rows.remove(&key);
+            self.access_index.mark_changed(key.0, key.1);
             if let (RowTable::Keys, id) = key {
                 self.parsed_keys.remove(&id);
             }
@@ -90,6 +94,7 @@ impl RowCache {
         let _changing = self.changing.write();
         self.rows.clear();
         self.parsed_keys.clear();
+        self.access_index.clear();
         self.changes.fetch_add(1, Ordering::Release);
     }
 

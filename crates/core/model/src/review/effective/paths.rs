@@ -9,7 +9,7 @@ use std::{
 use strongroom_base::{KeyId, PrincipalId};
 use strongroom_policy::{AccessFact, Action, Key as ConditionKey, PathOrigin, TracedAccessPath};
 
-use super::{AccessReview, HIDDEN_PRINCIPALS};
+use super::{AccessReview, HIDDEN_PRINCIPALS, candidates::StepsByKey};
 use crate::{
     Role,
     access::{rights::LoadedPolicy, sessions::Session, simulate::credential_kinds},
@@ -46,6 +46,10 @@ pub enum AccessSource {
 pub struct EffectivePath {
     /// The key to which the path leads.
     pub key: KeyId,
+    /// The key's aliases, as far as the reviewer may list them.
+    pub key_aliases: Vec<String>,
+    /// Whether the principal has created the key.
+    pub is_key_creator: bool,
     /// The actions that the path allows.
     pub actions: Vec<Action>,
     /// The statement or grant with its credential and conditions, as people read it.
@@ -65,7 +69,23 @@ pub struct EffectivePath {
     /// Whether the user is known to have no working credential for this path.
     pub lacks_credential: bool,
     /// The fixed role of the credential that the path needs.
-    pub(super) credential_role: Role,
+    pub(crate) credential_role: Role,
+    /// The statement or grant that allows the actions, or the step if there is one.
+    pub(crate) origin: PathOrigin,
+}
+
+impl EffectivePath {
+    /// Returns roughly how much of a response the path takes.
+    pub(super) fn estimated_bytes(&self) -> usize {
+        const FIXED_BYTES: usize = 200;
+        const TEXT_BYTES: usize = 32;
+        let texts = self.key_aliases.iter().chain(&self.conditions).chain(&self.groups);
+        let facts = self.facts.iter().flat_map(|fact| [&fact.name, &fact.value]);
+        let texts = texts.chain(facts).chain([&self.description]);
+        FIXED_BYTES
+            + self.actions.len() * TEXT_BYTES
+            + texts.map(|text| text.len() + TEXT_BYTES).sum::<usize>()
+    }
 }
 
 /// The paths of each action that has any.
@@ -77,18 +97,20 @@ pub(super) struct UsesByIdentity(BTreeMap<(PrincipalId, Role, KeyId), Rc<PathsBy
 
 /// A principal with each of its kinds of credential.
 pub(super) struct Subject {
-    callers: Vec<SubjectCaller>,
+    pub(super) callers: Vec<SubjectCaller>,
     /// The user's groups that have each policy, by the policy's name.
     groups_by_policy: BTreeMap<String, Vec<String>>,
 }
 
 /// One kind of credential of a principal.
-struct SubjectCaller {
-    identity: Identity,
+pub(super) struct SubjectCaller {
+    pub(super) identity: Identity,
     /// The start of each description, such as "with an access key: ".
     prefix: String,
     /// The steps that don't depend on the key.
-    steps: Vec<Step>,
+    pub(super) steps: Vec<Step>,
+    /// Which of those steps can lead to which key. [`Subject::choose_keys`] fills it.
+    pub(super) steps_by_key: StepsByKey,
     /// Whether the user has no such credential, but one of another kind. What this kind allows then
     /// does not make the other kind's steps redundant.
     is_unused: bool,
@@ -111,7 +133,7 @@ impl Subject {
                 Identity::read(ctx, (principal, attachments), role, Session::SIMULATED_NAME)?;
             let mut steps = Vec::new();
             if finds_steps {
-                for step in StepSearch::run(ctx, &identity, &review.roles()?, review.list_rows)? {
+                for step in StepSearch::run(ctx, &identity, &review.index)? {
                     match &step.effect {
                         StepEffect::CallsAs(other) if !review.reviewer.may_simulate(other)? => {
                             review.unchecked.insert(HIDDEN_PRINCIPALS);
@@ -120,7 +142,8 @@ impl Subject {
                     }
                 }
             }
-            callers.push(SubjectCaller { identity, prefix, steps, is_unused: false });
+            let steps_by_key = StepsByKey::default();
+            callers.push(SubjectCaller { identity, prefix, steps, steps_by_key, is_unused: false });
         }
         if callers.len() > 1 && principal.kind == PrincipalKind::User {
             let working = review.working_credentials(principal)?.unwrap_or_default();
@@ -170,7 +193,9 @@ impl Subject {
         lacking.retain(|action| !has_unconditional(&present, *action));
         let mut uncovered = lacking.clone();
         for caller in self.callers.iter().filter(|it| !it.is_unused && !lacking.is_empty()) {
-            for step in steps_on_key(ctx, &caller.identity, key)?.iter().chain(&caller.steps) {
+            let positions = caller.steps_by_key.positions(RowId::key(key.row.id));
+            let elsewhere = positions.into_iter().map(|position| &caller.steps[position]);
+            for step in steps_on_key(ctx, &caller.identity, key)?.iter().chain(elsewhere) {
                 let mut gained = match &step.effect {
                     StepEffect::Premise(premise) => {
                         self.paths_under(ctx, key, &lacking, premise)?
@@ -182,10 +207,8 @@ impl Subject {
                         continue;
                     }
                     StepEffect::CallsAs(other) => {
-                        let role = caller.identity.caller.role_ceiling();
-                        let role = role.filter(|_| other.kind == PrincipalKind::Role);
-                        let uses =
-                            review.borrowed.read(ctx, other, role.unwrap_or(Role::Policy), key)?;
+                        let role = caller.identity.role_when_calling_as(other);
+                        let uses = review.borrowed.read(ctx, other, role, key)?;
                         uses.iter()
                             .filter(|(action, _)| lacking.contains(action))
                             .cloned()
@@ -211,13 +234,11 @@ impl Subject {
         review: &AccessReview<'_>,
         key: &ReviewedKey,
     ) -> Result<Vec<Action>, ReadError> {
-        let (mut actions, added) =
-            (Vec::from_iter(key.reviewed_actions()), &review.query.covered_by);
-        if !added.is_empty() {
+        let mut actions = Vec::from_iter(key.reviewed_actions());
+        if let Some(premise) = review.query.covering_premise() {
             actions.retain(|action| {
-                added.iter().any(|it| it.as_named_policy().document.can_allow(*action))
+                premise.added.iter().any(|policy| policy.as_named_policy().document.can_allow(*action))
             });
-            let premise = Premise { removes_all: true, added: added.clone(), ..Premise::default() };
             let mut covered = self.paths_under(review.ctx, key, &actions, &premise)?;
             let is_by_policy =
                 |it: &TracedAccessPath| matches!(it.path.origin, PathOrigin::Identity { .. });
@@ -257,10 +278,7 @@ impl UsesByIdentity {
         if let Some(known) = self.0.get(&id) {
             return Ok(Rc::clone(known));
         }
-        let attachments =
-            DecisionReader::for_cluster(ctx).must_find(RowId::principal(principal.id))?;
-        let identity =
-            Identity::read(ctx, (principal, &attachments), role, Session::SIMULATED_NAME)?;
+        let identity = Identity::of_principal(ctx, principal, role)?;
         let mut uses = paths_by_action(ctx, &identity, key, &key.uses, &Premise::default())?;
         for (_, mut of_session) in paths_of_named_sessions(ctx, &identity, key, &key.uses, &uses)? {
             for it in of_session.iter_mut().flat_map(|(_, paths)| paths) {
@@ -409,6 +427,8 @@ impl FoundPaths<'_> {
         }
         EffectivePath {
             key: self.key.row.id,
+            key_aliases: self.key.visible_aliases.clone(),
+            is_key_creator: self.key.row.created_by == authenticated.principal.id,
             actions: vec![action],
             description: format!("{}{label}", caller.prefix),
             source,
@@ -419,6 +439,7 @@ impl FoundPaths<'_> {
             session_name: String::new(),
             lacks_credential: false,
             credential_role: authenticated.role,
+            origin: path.origin.clone(),
         }
     }
 

@@ -1,6 +1,7 @@
 //! `ListEffectiveAccess`: fills one page with the effective access of users and roles.
 
 use std::{
+    cell::OnceCell,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -9,10 +10,10 @@ use prost::Message as _;
 use strongroom_audit::Operation;
 use strongroom_base::{KeyId, limits};
 use strongroom_model::{
-    AccessQuery, AccessReview, AccessSource, CredentialStatus, DecisionContext, EffectivePath,
+    AccessIndex, AccessQuery, AccessReview, AccessSource, CredentialStatus, DecisionContext, EffectivePath,
     ReadError, ReviewedPrincipal,
 };
-use strongroom_node::commit::{attempt::search, caller::UnverifiedCaller};
+use strongroom_node::commit::{attempt::search, caller::UnverifiedCaller, errors};
 use strongroom_policy::Key as ConditionKey;
 use strongroom_wire::v1;
 
@@ -24,8 +25,8 @@ use crate::services::{
 
 /// A page ends after this time, so that it holds a search slot only briefly.
 const PAGE_TIME: Duration = Duration::from_secs(1);
-/// The maximum number of paths of one principal on one page.
-const PATHS_OF_PRINCIPAL_MAX: usize = 500;
+/// The time of a page that took long to prepare.
+const PAGE_TIME_MAX: Duration = Duration::from_secs(3);
 /// The length of a principal's row id. A marker has one, and then the id of the last key if the
 /// principal continues.
 const PRINCIPAL_ROW_BYTES: usize = 16;
@@ -39,23 +40,38 @@ impl IamService {
     ) -> Result<v1::ListEffectiveAccessResponse, HandlerError> {
         const OPERATION: Operation = Operation::ListEffectiveAccess;
         let core = &self.core;
-        let mut query =
-            AccessQuery::new(&request.key_ids, &request.principals, &request.covered_by)?;
-        (query.all_keys, query.all_principals) = (request.all_keys, request.all_principals);
         let marker = std::mem::take(&mut request.marker);
+        let mut query = parse_query(&request)?;
         let listing = MarkerCodec::new(OPERATION, &request);
         let after = listing.decode_position(core, &marker)?.unwrap_or_default();
-        let node = Arc::clone(core);
+        query.is_later_page = !marker.is_empty();
+        let (node, runtime) = (Arc::clone(core), tokio::runtime::Handle::current());
         let (page, position) = search(core, &caller, OPERATION, move |ctx, by| {
             let list_rows = |table| node.replica.all_row_ids(table);
+            let started = Instant::now();
             if_allowed(AccessReview::new(ctx, by, &query, &list_rows), |review| {
-                fill_page(ctx, review, &after)
+                let index = node.replica.rows.access_index.index(&runtime);
+                fill_page(ctx, review, index, &after, started)
             })
         })
         .await?;
         let next_marker = listing.next_marker(core, position.as_deref())?;
-        Ok(v1::ListEffectiveAccessResponse { next_marker, ..page })
+        Ok(v1::ListEffectiveAccessResponse { next_marker, everything: request.everything, ..page })
     }
+}
+
+/// Validates a request without its marker.
+fn parse_query(request: &v1::ListEffectiveAccessRequest) -> Result<AccessQuery, HandlerError> {
+    if request.everything {
+        if *request != (v1::ListEffectiveAccessRequest { everything: true, ..<_>::default() }) {
+            return Err(errors::invalid_argument("everything", "must be the only filter").into());
+        }
+        return Ok(AccessQuery::everything());
+    }
+    let mut query = AccessQuery::new(&request.key_ids, &request.principals, &request.covered_by)?;
+    query.all_keys = request.all_keys;
+    query.all_principals = request.all_principals;
+    Ok(query)
 }
 
 /// Examines principals from the position `after` until the page is full. Returns the page, and the
@@ -63,21 +79,33 @@ impl IamService {
 fn fill_page(
     ctx: &DecisionContext<'_>,
     mut review: AccessReview<'_>,
+    index: Arc<AccessIndex>,
     after: &[u8],
+    started: Instant,
 ) -> Result<(v1::ListEffectiveAccessResponse, Option<Vec<u8>>), ReadError> {
-    let rows = review.principal_rows()?;
+    // A large index takes several pages to build. They are empty, and the position stays.
+    let indexing = Instant::now();
+    let is_ready = review.use_index(index, &|| indexing.elapsed() > PAGE_TIME)?;
+    let rows = if is_ready { review.principal_rows()? } else { Vec::new() };
+    let mut position = (!is_ready).then(|| after.to_vec());
     let (last_row, last_key) = after.split_at(after.len().min(PRINCIPAL_ROW_BYTES));
     let last_key = KeyId::from_slice(last_key).ok();
     let is_done = |row: &[u8]| row < last_row || (row == last_row && last_key.is_none());
     let mut examined = rows.partition_point(|row| is_done(row.as_bytes()));
 
-    let started = Instant::now();
-    let is_late = || started.elapsed() > PAGE_TIME || ctx.rows.is_abandoned();
-    let (mut principals, mut bytes, mut position) = (Vec::new(), 0, None);
+    // Each page repeats what precedes its first key, such as finding the steps of a principal that has
+    // thousands. The page's time begins after that and is no shorter, so that the repeats don't dominate.
+    let end = OnceCell::new();
+    let is_late = || {
+        let end =
+            end.get_or_init(|| Instant::now() + started.elapsed().clamp(PAGE_TIME, PAGE_TIME_MAX));
+        Instant::now() > *end || ctx.rows.is_abandoned()
+    };
+    let (mut principals, mut bytes) = (Vec::new(), 0);
     for row in &rows[examined..] {
         let after = last_key.filter(|_| row.as_bytes() == last_row);
-        let (found, stopped_at) =
-            review.examine(*row, after, |paths| paths >= PATHS_OF_PRINCIPAL_MAX || is_late())?;
+        let is_full = |more: usize| bytes + more >= limits::KEYS_PAGE_BYTES_MAX || is_late();
+        let (found, stopped_at) = review.examine(*row, after, is_full)?;
         let found = found.map(principal_message);
         bytes += found.as_ref().map_or(0, v1::PrincipalAccess::encoded_len);
         principals.extend(found);
@@ -97,6 +125,7 @@ fn fill_page(
         total: count(rows.len()).unwrap_or(0),
         needs_approval: review.has_approval_rule()?,
         hidden_key_ids: review.hidden_keys,
+        everything: false,
     };
     Ok((page, position))
 }
@@ -149,5 +178,7 @@ fn path_message(path: EffectivePath) -> v1::AccessPath {
         step_target,
         session_name: path.session_name,
         lacks_credential: path.lacks_credential,
+        key_aliases: path.key_aliases,
+        is_key_creator: path.is_key_creator,
     }
 }
