@@ -219,6 +219,11 @@ impl<'a> AccessReview<'a> {
             && (!self.query.needs_key_index() || self.index.load(ResourceKind::Key, is_late)?))
     }
 
+    /// Uses the index of a review of another state, from which this one differs only in these rows.
+    pub fn use_index_of(&mut self, other: &Self, differing: impl Iterator<Item = (RowTable, RowId)>) {
+        self.index.build_on(&other.index, differing);
+    }
+
     /// Whether the reviewer may learn how many users and roles there are.
     #[must_use]
     pub fn may_count_principals(&self) -> bool {

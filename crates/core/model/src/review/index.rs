@@ -254,12 +254,22 @@ impl KindIndex {
 }
 
 /// One review's use of an index. It brings each kind up to date when it first needs it.
+#[derive(Clone)]
 pub(super) struct IndexReader<'a> {
     ctx: &'a DecisionContext<'a>,
     list_rows: ListRows<'a>,
     index: Arc<AccessIndex>,
     /// The kinds that are up to date for this review.
     loaded: RefCell<BTreeSet<ResourceKind>>,
+    /// If set, `index` has only the rows that differ from another state.
+    base: Option<Box<BaseIndex<'a>>>,
+}
+
+/// The index of another state, and the rows in which the state under review differs from it.
+#[derive(Clone)]
+struct BaseIndex<'a> {
+    reader: IndexReader<'a>,
+    differing: BTreeSet<(ResourceKind, RowId)>,
 }
 
 impl<'a> IndexReader<'a> {
@@ -268,7 +278,27 @@ impl<'a> IndexReader<'a> {
         list_rows: ListRows<'a>,
         index: Arc<AccessIndex>,
     ) -> Self {
-        Self { ctx, list_rows, index, loaded: RefCell::default() }
+        Self { ctx, list_rows, index, loaded: RefCell::default(), base: None }
+    }
+
+    /// Makes this reader index only the `differing` rows, and use `other` for the rest. The index of
+    /// `other` never gets a row of this reader's state.
+    pub(super) fn build_on(
+        &mut self,
+        other: &Self,
+        differing: impl Iterator<Item = (RowTable, RowId)>,
+    ) {
+        let affected = |(table, row): (RowTable, RowId)| {
+            ResourceKind::affected_by(table).iter().map(move |kind| (*kind, row))
+        };
+        let base = BaseIndex { reader: other.clone(), differing: differing.flat_map(affected).collect() };
+        *self = Self { base: Some(Box::new(base)), ..Self::new(self.ctx, self.list_rows, Arc::default()) };
+    }
+
+    /// Returns the rows of a kind that belong into `index`.
+    fn list(&self, kind: ResourceKind) -> Result<Vec<RowId>, ReadError> {
+        let Some(base) = &self.base else { return (self.list_rows)(kind.table()) };
+        Ok(base.differing.iter().filter(|(other, _)| *other == kind).map(|(_, row)| *row).collect())
     }
 
     /// Reads what the index lacks of one kind, until `is_late`. Returns whether it is up to date.
@@ -292,7 +322,7 @@ impl<'a> IndexReader<'a> {
         let listed = match kinds.entry(kind) {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => {
-                entry.insert(KindIndex::new((self.list_rows)(kind.table())?, *bytes_max))
+                entry.insert(KindIndex::new(self.list(kind)?, *bytes_max))
             }
         };
         while let Some(row) = listed.unread.first().copied() {
@@ -328,7 +358,9 @@ impl<'a> IndexReader<'a> {
         // Small limits come first, so that an intersection costs no more than its smallest part.
         let grow = |limit: &usize| (*limit < max).then(|| max.min(limit * SELECTION_GROWTH));
         let mut limits = std::iter::successors(Some(SELECTION_GROWTH), grow);
-        self.read(kind, |index| limits.find_map(|limit| index.collect(selection, limit)))
+        let own = self.read(kind, |index| limits.find_map(|limit| index.collect(selection, limit)))?;
+        let Some(base) = &self.base else { return Ok(own) };
+        Ok(own.zip(base.reader.select(kind, selection, max)?).map(|(own, other)| &own | &other))
     }
 
     /// Returns at least the rows of a selection, in ascending order.
@@ -337,10 +369,14 @@ impl<'a> IndexReader<'a> {
         kind: ResourceKind,
         selection: &ResourceSelection,
     ) -> Result<Vec<RowId>, ReadError> {
-        match self.select(kind, selection, limits::ACCESS_CANDIDATES_MAX)? {
-            Some(rows) => Ok(rows.into_iter().collect()),
-            None => self.read(kind, |index| index.rows.iter().copied().collect()),
+        if let Some(rows) = self.select(kind, selection, limits::ACCESS_CANDIDATES_MAX)? {
+            return Ok(rows.into_iter().collect());
         }
+        let mut rows = self.read(kind, |index| index.rows.clone())?;
+        if let Some(base) = &self.base {
+            rows.extend(base.reader.candidates(kind, &ResourceSelection::All)?);
+        }
+        Ok(rows.into_iter().collect())
     }
 
     /// Returns the first row of a kind after `after`.
@@ -349,7 +385,9 @@ impl<'a> IndexReader<'a> {
         kind: ResourceKind,
         after: Option<RowId>,
     ) -> Result<Option<RowId>, ReadError> {
-        self.read(kind, |index| first_after(&index.rows, after))
+        let own = self.read(kind, |index| first_after(&index.rows, after))?;
+        let other = self.base.as_ref().map(|base| base.reader.next_row(kind, after)).transpose()?;
+        Ok(own.into_iter().chain(other.flatten()).min())
     }
 }
 

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use strongroom_policy::{Action, Key as ConditionKey, PathOrigin};
 
 use super::{
+    ListRows,
     identity::{Identity, Paths, Premise},
     index::{IndexReader, ResourceKind},
     reviewed_key::ReviewedKey,
@@ -24,7 +25,7 @@ use crate::{
     rows::{
         Group, Principal, PrincipalKind, RoleTrust,
         read::{FoundRow, ReadError},
-        tables::RowId,
+        tables::{RowId, RowTable},
     },
 };
 
@@ -304,6 +305,15 @@ impl<'a, 'i> StepSearch<'a, 'i> {
 /// Returns `user/NAME` or `role/NAME`.
 fn name_of(principal: &Principal) -> String {
     format!("{}/{}", principal.kind.name(), principal.name)
+}
+
+/// Reads every role with its trust policy.
+pub(super) fn read_roles(
+    ctx: &DecisionContext<'_>,
+    list_rows: ListRows<'_>,
+) -> Result<Vec<RoleWithTrust>, ReadError> {
+    let rows = list_rows(RowTable::RoleTrusts)?.into_iter();
+    rows.map(|row| read_role(ctx, row)).filter_map(Result::transpose).collect()
 }
 
 /// Reads a role with its trust policy. Returns `None` for a user, or for a role that was deleted.
