@@ -1,9 +1,10 @@
 //! Planning of an apply file's policies, identity providers and groups, and the order in which
 //! access is set up.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::ensure;
+use futures::StreamExt as _;
 use strongroom_admin_workflows::{pages::list_all, v1::*};
 use strongroom_policy::PolicyKind;
 
@@ -11,16 +12,42 @@ use crate::{
     Action, ApplyHost, ApplyPlan,
     differences::{canonical_json, list_difference},
     file::{self, DocumentSource, File},
-    reads::find,
+    reads::{find, read_in_groups},
 };
 
 impl<H: ApplyHost> ApplyPlan<'_, H> {
     /// Plans the changes of policies, identity providers, groups, users and roles, in that order.
     pub(crate) async fn plan_access(&mut self) -> anyhow::Result<()> {
-        let file = self.file;
-        for (name, DocumentSource(wanted)) in &file.policies {
+        let (host, file) = (self.host, self.file);
+        self.plan_policies().await?;
+        self.plan_identity_providers(file).await?;
+        self.plan_groups().await?;
+        let mut users = read_in_groups(&file.users, |(name, user)| async move {
+            (name, user, host.call(GetUserRequest { principal: format!("user/{name}") }).await)
+        });
+        while let Some((name, user, response)) = users.next().await {
+            self.subject = format!("user {name}");
+            self.plan_user(name, user, response).await?;
+        }
+        let mut roles = read_in_groups(roles_in_trust_order(file)?, |(name, role)| async move {
+            (name, role, host.call(GetRoleRequest { role: format!("role/{name}") }).await)
+        });
+        while let Some((name, role, response)) = roles.next().await {
+            self.subject = format!("role {name}");
+            self.plan_role(name, role, response).await?;
+        }
+        Ok(())
+    }
+
+    async fn plan_policies(&mut self) -> anyhow::Result<()> {
+        let (host, file) = (self.host, self.file);
+        let mut policies = read_in_groups(&file.policies, |(name, document)| async move {
+            (name, document, fetch_policy(host, name).await)
+        });
+        while let Some((name, DocumentSource(wanted), current)) = policies.next().await {
             self.subject = format!("policy {name}");
-            let current = self.fetch_policy(name).await?;
+            let current = current?;
+            self.policy_arns.insert(name.clone(), current.as_ref().map(|policy| policy.arn.clone()));
             self.check_team(name, current.as_ref().map(|policy| &policy.arn)).await?;
             let tags = self.owner_tags_for_creation(current.as_ref().map(|policy| &policy.tags))?;
             let text = current.as_ref().map_or("", |policy| &policy.document);
@@ -41,10 +68,18 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
             }
             self.attach_diff(text, wanted);
         }
-        self.plan_identity_providers(file).await?;
-        for (name, group) in &file.groups {
+        Ok(())
+    }
+
+    async fn plan_groups(&mut self) -> anyhow::Result<()> {
+        let (host, file) = (self.host, self.file);
+        let mut groups = read_in_groups(&file.groups, |(name, group)| async move {
+            (name, group, fetch_group(host, name).await)
+        });
+        while let Some((name, group, current)) = groups.next().await {
             self.subject = format!("group {name}");
-            let current = self.fetch_group(name).await?;
+            let current = current?;
+            self.group_arns.insert(name.clone(), current.as_ref().map(|group| group.arn.clone()));
             self.check_team(name, current.as_ref().map(|group| &group.arn)).await?;
             let tags = self.owner_tags_for_creation(current.as_ref().map(|group| &group.tags))?;
             if current.is_none() {
@@ -56,27 +91,26 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
             self.check_policy_list(wanted, &policy_names, &inline_policy_names)?;
             self.plan_attachments(&format!("group/{name}"), &arn, wanted, &policy_names).await?;
         }
-        for (name, user) in &file.users {
-            self.subject = format!("user {name}");
-            self.plan_user(name, user).await?;
-        }
-        for (name, role) in roles_in_trust_order(file)? {
-            self.subject = format!("role {name}");
-            self.plan_role(name, role).await?;
-        }
         Ok(())
     }
 
-    /// Fetches the cluster's IAM policy with this name, or `None` if there is none.
-    pub(crate) async fn fetch_policy(&self, name: &str) -> anyhow::Result<Option<Policy>> {
-        let response = find(self.host, GetPolicyRequest { policy_name: name.to_owned() }).await?;
-        Ok(response.and_then(|it| it.policy))
+    /// Returns the ARN of the cluster's policy with this name, or `None` if there is none. Many users
+    /// can have one policy, so it is read only once.
+    pub(crate) async fn policy_arn(&mut self, name: &str) -> anyhow::Result<Option<String>> {
+        if !self.policy_arns.contains_key(name) {
+            let arn = fetch_policy(self.host, name).await?.map(|policy| policy.arn);
+            self.policy_arns.insert(name.to_owned(), arn);
+        }
+        Ok(self.policy_arns[name].clone())
     }
 
-    /// Fetches the cluster's IAM group with this name, or `None` if there is none.
-    pub(crate) async fn fetch_group(&self, name: &str) -> anyhow::Result<Option<Group>> {
-        let response = find(self.host, GetGroupRequest { group_name: name.to_owned() }).await?;
-        Ok(response.and_then(|it| it.group))
+    /// Like [`Self::policy_arn`], for a group.
+    pub(crate) async fn group_arn(&mut self, name: &str) -> anyhow::Result<Option<String>> {
+        if !self.group_arns.contains_key(name) {
+            let arn = fetch_group(self.host, name).await?.map(|group| group.arn);
+            self.group_arns.insert(name.to_owned(), arn);
+        }
+        Ok(self.group_arns[name].clone())
     }
 
     async fn plan_identity_providers(&mut self, file: &File) -> anyhow::Result<()> {
@@ -193,6 +227,18 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
     }
 }
 
+/// Fetches the cluster's IAM policy with this name, or `None` if there is none.
+pub(crate) async fn fetch_policy(host: &impl ApplyHost, name: &str) -> anyhow::Result<Option<Policy>> {
+    let response = find(host, GetPolicyRequest { policy_name: name.to_owned() }).await?;
+    Ok(response.and_then(|found| found.policy))
+}
+
+/// Fetches the cluster's IAM group with this name, or `None` if there is none.
+async fn fetch_group(host: &impl ApplyHost, name: &str) -> anyhow::Result<Option<Group>> {
+    let response = find(host, GetGroupRequest { group_name: name.to_owned() }).await?;
+    Ok(response.and_then(|found| found.group))
+}
+
 /// Attaches a policy to a user, a role or `group/NAME`.
 fn attach(holder: &str, policy_name: &str) -> Action {
     use attach_policy_request::Holder;
@@ -216,22 +262,35 @@ pub(crate) fn detach(holder: &str, policy_name: &str) -> Action {
 /// Orders the file's roles so that each comes after the roles that it trusts, because a trust
 /// policy can name only roles that exist.
 fn roles_in_trust_order(file: &File) -> anyhow::Result<Vec<(&String, &file::Role)>> {
-    let mut remaining = Vec::new();
+    // For each role, how many roles of the file it still waits for, and which roles wait for it.
+    let mut waiting = BTreeMap::<&String, usize>::new();
+    let mut trusted_by = BTreeMap::<&String, Vec<&String>>::new();
+    let mut ready = BTreeSet::new();
     for (name, role) in &file.roles {
         let trust =
             strongroom_policy::PolicyDocument::parse(PolicyKind::Trust, role.trust.0.as_bytes())?;
-        let trusted: BTreeSet<_> =
-            trust.principal_arns().map(strongroom_admin_workflows::names::principal).collect();
-        remaining.push((name, role, trusted));
+        let of_file = |arn: &str| {
+            let trusted = strongroom_admin_workflows::names::principal(arn);
+            Some(file.roles.get_key_value(trusted.strip_prefix("role/")?)?.0)
+        };
+        let trusted: BTreeSet<_> = trust.principal_arns().filter_map(of_file).collect();
+        waiting.insert(name, trusted.len());
+        ready.extend(trusted.is_empty().then_some(name));
+        for other in trusted {
+            trusted_by.entry(other).or_default().push(name);
+        }
     }
     let mut ordered = Vec::new();
-    while !remaining.is_empty() {
-        let is_ready = |trusted: &BTreeSet<String>| {
-            remaining.iter().all(|(name, ..)| !trusted.contains(&format!("role/{name}")))
-        };
-        let next = remaining.iter().position(|(.., trusted)| is_ready(trusted)).unwrap_or(0);
-        let (name, role, _) = remaining.remove(next);
-        ordered.push((name, role));
+    // Roles that trust each other in a circle never get ready, and come by their names.
+    while let Some(name) = ready.pop_first().or_else(|| waiting.keys().next().copied()) {
+        waiting.remove(name);
+        ordered.push((name, &file.roles[name]));
+        for next in trusted_by.remove(name).unwrap_or_default() {
+            if let Some(count) = waiting.get_mut(next) {
+                *count -= 1;
+                ready.extend((*count == 0).then_some(next));
+            }
+        }
     }
     Ok(ordered)
 }

@@ -8,6 +8,7 @@ mod access;
 mod actions;
 mod checks;
 mod differences;
+mod effective_access;
 mod file;
 mod grants;
 mod key_identity;

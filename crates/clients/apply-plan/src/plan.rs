@@ -42,6 +42,10 @@ pub struct ApplyPlan<'a, H> {
     pub(crate) checked_grantees: BTreeSet<&'a str>,
     /// The id of each key of the file that the cluster has, by the name of its entry.
     pub(crate) existing_key_ids: BTreeMap<&'a str, String>,
+    /// The ARN of each policy that was read, by its name. `None` if the cluster lacks it.
+    pub(crate) policy_arns: BTreeMap<String, Option<String>>,
+    /// The same for groups.
+    pub(crate) group_arns: BTreeMap<String, Option<String>>,
     /// Whether the name of any deleted user or role may be used again (`--reuse-name`).
     pub(crate) reuses_names: bool,
     /// The team for which the file is applied.
@@ -77,6 +81,8 @@ impl<'a, H: ApplyHost> ApplyPlan<'a, H> {
             new_principals: BTreeSet::new(),
             checked_grantees: BTreeSet::new(),
             existing_key_ids: BTreeMap::new(),
+            policy_arns: BTreeMap::new(),
+            group_arns: BTreeMap::new(),
             reuses_names,
             team: validate_team_file(file, host).await.context("nothing was changed")?,
             known_teams: None,

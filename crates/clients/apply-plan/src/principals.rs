@@ -85,9 +85,8 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
 
     /// Plans creating a user if it is missing, and the changes to its boundary, tags, policies,
     /// groups, fixed roles and login.
-    pub(crate) async fn plan_user(&mut self, name: &str, user: &file::User) -> anyhow::Result<()> {
+    pub(crate) async fn plan_user(&mut self, name: &str, user: &file::User, response: anyhow::Result<GetUserResponse>) -> anyhow::Result<()> {
         let principal = || format!("user/{name}");
-        let response = self.host.call(GetUserRequest { principal: principal() }).await;
         let current = self.existing_or_creatable("user", name, response)?.and_then(|it| it.user);
         self.check_team(name, current.as_ref().map(|user| &user.arn)).await?;
         let planned = self.changes.len();
@@ -128,8 +127,8 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
         let (to_add, to_remove) = list_difference(user.groups.as_ref(), &current.group_names);
         for group_name in to_add {
             let is_declared = self.file.groups.contains_key(&group_name);
-            match self.fetch_group(&group_name).await? {
-                Some(group) => self.require_same_team(&group.arn, &current.arn).await?,
+            match self.group_arn(&group_name).await? {
+                Some(arn) => self.require_same_team(&arn, &current.arn).await?,
                 None => require_exists(is_declared, "group", &group_name)?,
             }
             let change = format!("add to {group_name}");
@@ -173,7 +172,7 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
     }
 
     /// Plans creating or updating an IAM role, and the changes to its boundary, tags and policies.
-    pub(crate) async fn plan_role(&mut self, name: &str, role: &file::Role) -> anyhow::Result<()> {
+    pub(crate) async fn plan_role(&mut self, name: &str, role: &file::Role, response: anyhow::Result<GetRoleResponse>) -> anyhow::Result<()> {
         let (principal, trust) = (format!("role/{name}"), &role.trust.0);
         let seconds = role.max_session.as_deref().map(span_seconds);
         let seconds = seconds.transpose().map_err(anyhow::Error::msg)?;
@@ -182,7 +181,6 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
             "max_session must be from 1h to 12h"
         );
         let seconds = seconds.map(|it| it as u32);
-        let response = self.host.call(GetRoleRequest { role: principal.clone() }).await;
         let current = self.existing_or_creatable("role", name, response)?.and_then(|it| it.role);
         let present = current.as_ref().and_then(|role| role.principal.as_ref());
         let tags = self.owner_tags_for_principal(present)?;

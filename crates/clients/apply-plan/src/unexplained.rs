@@ -3,21 +3,24 @@
 //!
 //! The cluster computes the effective access. A path is explained if the file declares everything
 //! that it rests on: its policy or grant, the attachment or membership, and each tag and alias.
+//! No file can list the keys that an application creates, so their tags and aliases are an exception.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::StreamExt as _;
 use serde::Serialize;
 use strongroom_admin_workflows::{
-    effective_access::{self, AccessFinding, EffectiveAccess, is_use, name_of},
+    effective_access::{AccessFinding, EffectiveAccess, is_use, name_of},
     found,
     names::Aliases,
     optional::look_up,
     v1::*,
 };
+use strongroom_policy::WAIVER_ACTION;
 
 use crate::{
     ApplyHost, ApplyPlan, OWNER_TAG,
+    effective_access::read_access,
     file::{self, TagMap, full_alias_name},
     reads::read_in_groups,
 };
@@ -59,8 +62,14 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
     ) -> anyhow::Result<Option<AccessReport>> {
         let file = self.file;
         let mut report = AccessReport { is_complete: true, ..<_>::default() };
-        let mut keys = BTreeMap::new();
-        let mut described = read_in_groups(&file.keys, |(name, key)| async move {
+        let (mut keys, mut created) = (BTreeMap::new(), Vec::new());
+        for (name, key) in &file.keys {
+            match self.existing_key_ids.get(name.as_str()) {
+                Some(id) => keys.extend([(id.clone(), key)]),
+                None => created.push((name, key)),
+            }
+        }
+        let mut described = read_in_groups(created, |(name, key)| async move {
             (key, look_up(self.host, DescribeKeyRequest { key_id: full_alias_name(name) }).await)
         });
         while let Some((key, response)) = described.next().await {
@@ -76,22 +85,17 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
         let with_kind =
             |name: &String| if name.contains('/') { name.clone() } else { format!("user/{name}") };
         let groups = file.groups.keys().map(|name| format!("group/{name}"));
-        let request = ListEffectiveAccessRequest {
-            key_ids: keys.keys().cloned().collect(),
-            principals: own.iter().map(with_kind).chain(groups).collect(),
-            all_keys: true,
-            all_principals: !keys.is_empty(),
-            ..<_>::default()
-        };
-        if request.key_ids.is_empty() && request.principals.is_empty() {
-            return Ok(Some(report));
-        }
-        let access = effective_access::read(self.host, request, progress).await;
+        let key_ids = Vec::from_iter(keys.keys().cloned());
+        let holders = Vec::from_iter(own.iter().map(with_kind).chain(groups));
+        let access = read_access(self.host, &key_ids, &holders, progress).await;
         let Some(EffectiveAccess { principals, unchecked, hidden_keys, .. }) = access? else {
             return Ok(None);
         };
 
-        let explainer = Explainer { plan: self, keys };
+        let aliases = file.keys.keys().chain(file.aliases.keys());
+        let aliases = aliases.map(|alias| full_alias_name(alias)).collect();
+        let mut explainer = Explainer { plan: self, keys, aliases, application_keys: <_>::default() };
+        explainer.application_keys = explainer.find_application_keys(&principals);
         let mut missing = &own - &self.new_principals;
         for principal in &principals {
             let name = name_of(principal);
@@ -122,9 +126,66 @@ struct Explainer<'a, H> {
     plan: &'a ApplyPlan<'a, H>,
     /// The file's keys that exist, by id.
     keys: BTreeMap<String, &'a file::Key>,
+    /// The aliases of the file, with `alias/`.
+    aliases: BTreeSet<String>,
+    /// The keys that the file's applications have created, by id.
+    application_keys: BTreeMap<String, ApplicationKey>,
+}
+
+/// A key outside the file that a user or role of the file has created, and that a policy of the file
+/// lets it manage without approval (ADR 0121).
+///
+/// The waiver alone would not do: it also covers a foreign key that somebody has given the
+/// application's tag. Nor would creating alone, because a person may create everybody's keys.
+struct ApplicationKey {
+    creator: String,
+    /// The tags and aliases on which the waiver rests. They mark the key as the application's.
+    marks: Vec<AccessFact>,
+}
+
+impl ApplicationKey {
+    /// Whether the file explains that a tag or alias of this key gives the principal `name` access.
+    fn explains(&self, name: &str, fact: &AccessFact) -> bool {
+        let is_same = |mark: &AccessFact| {
+            (mark.kind, &mark.value) == (fact.kind, &fact.value)
+                && mark.name.eq_ignore_ascii_case(&fact.name)
+        };
+        // The waiver covers each of the key's aliases. Any other tag may have been set by hand, to
+        // let somebody else in.
+        name == self.creator
+            || fact.kind() == AccessFactKind::Alias
+            || self.marks.iter().any(is_same)
+    }
 }
 
 impl<H: ApplyHost> Explainer<'_, H> {
+    /// Finds the keys that belong to an application of the file.
+    fn find_application_keys(
+        &self,
+        principals: &[PrincipalAccess],
+    ) -> BTreeMap<String, ApplicationKey> {
+        let mut found = BTreeMap::<_, ApplicationKey>::new();
+        for principal in principals {
+            let name = name_of(principal);
+            let is_declared_waiver = |path: &&AccessPath| {
+                let mut own_tags =
+                    path.facts.iter().filter(|fact| fact.kind() == AccessFactKind::PrincipalTag);
+                path.is_key_creator
+                    && path.actions.iter().any(|action| action == WAIVER_ACTION.name())
+                    && !self.keys.contains_key(&path.key_id)
+                    && path.source() == AccessSource::Policy
+                    && self.gives_policy(&name, &path.source_name)
+                    && own_tags.all(|fact| self.declares_fact(&name, path, fact))
+            };
+            for path in principal.paths.iter().filter(is_declared_waiver) {
+                let new = || ApplicationKey { creator: name.clone(), marks: Vec::new() };
+                let key = found.entry(path.key_id.clone()).or_insert_with(new);
+                key.marks.extend(path.facts.iter().cloned());
+            }
+        }
+        found
+    }
+
     /// Returns the unexplained access of a principal. `is_own` says whether it belongs to the file.
     fn findings(&self, principal: &PrincipalAccess, is_own: bool) -> Vec<AccessFinding> {
         let (name, groups) = (name_of(principal), &self.plan.file.groups);
@@ -208,12 +269,10 @@ impl<H: ApplyHost> Explainer<'_, H> {
                 && file.owner.as_ref() == Some(&fact.value);
             self.declaration(name).is_some_and(|(_, tags)| is_owner || has_tag(tags))
         };
+        let of_application =
+            || self.application_keys.get(&path.key_id).is_some_and(|key| key.explains(name, fact));
         match fact.kind() {
-            AccessFactKind::Alias => file
-                .keys
-                .keys()
-                .chain(file.aliases.keys())
-                .any(|alias| full_alias_name(alias) == fact.value),
+            AccessFactKind::Alias => self.aliases.contains(&fact.value) || of_application(),
             AccessFactKind::PrincipalTag => principal_has_tag(name),
             AccessFactKind::ResourceTag if path.step_target.is_empty() => {
                 let is_teams = self
@@ -223,6 +282,7 @@ impl<H: ApplyHost> Explainer<'_, H> {
                 self.keys
                     .get(&path.key_id)
                     .is_some_and(|key| is_teams || has_tag(key.tags.as_ref()))
+                    || of_application()
             }
             AccessFactKind::ResourceTag => {
                 principal_has_tag(path.step_target.trim_start_matches("user/"))
