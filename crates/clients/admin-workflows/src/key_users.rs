@@ -161,7 +161,7 @@ async fn named_sessions_and_services<C: Calls>(
 }
 
 /// Returns the principals that the `Allow` statements of a policy document name.
-fn allowed_principals(document: &str) -> BTreeSet<String> {
+pub(crate) fn allowed_principals(document: &str) -> BTreeSet<String> {
     /// Returns the elements of a JSON array, or any other value as the only element, because
     /// policies accept both forms.
     fn each(value: &Value) -> Vec<&Value> {

@@ -4,6 +4,7 @@
 //! A task has no permissions of its own. It makes ordinary calls through [`Calls`], with the user's
 //! credentials.
 
+pub mod access_review;
 pub mod application;
 pub mod aws_environment;
 pub mod changes;

@@ -47,7 +47,8 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
         while let Some((name, DocumentSource(wanted), current)) = policies.next().await {
             self.subject = format!("policy {name}");
             let current = current?;
-            self.policy_arns.insert(name.clone(), current.as_ref().map(|policy| policy.arn.clone()));
+            self.policy_arns
+                .insert(name.clone(), current.as_ref().map(|policy| policy.arn.clone()));
             self.check_team(name, current.as_ref().map(|policy| &policy.arn)).await?;
             let tags = self.owner_tags_for_creation(current.as_ref().map(|policy| &policy.tags))?;
             let text = current.as_ref().map_or("", |policy| &policy.document);
@@ -228,7 +229,10 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
 }
 
 /// Fetches the cluster's IAM policy with this name, or `None` if there is none.
-pub(crate) async fn fetch_policy(host: &impl ApplyHost, name: &str) -> anyhow::Result<Option<Policy>> {
+pub(crate) async fn fetch_policy(
+    host: &impl ApplyHost,
+    name: &str,
+) -> anyhow::Result<Option<Policy>> {
     let response = find(host, GetPolicyRequest { policy_name: name.to_owned() }).await?;
     Ok(response.and_then(|found| found.policy))
 }

@@ -218,7 +218,11 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
 
     /// Checks that a policy exists or is defined in the file, and that it may be attached to
     /// `holder_arn`.
-    pub(crate) async fn require_policy(&mut self, name: &str, holder_arn: &str) -> anyhow::Result<()> {
+    pub(crate) async fn require_policy(
+        &mut self,
+        name: &str,
+        holder_arn: &str,
+    ) -> anyhow::Result<()> {
         match self.policy_arn(name).await? {
             Some(arn) => self.require_same_team(&arn, holder_arn).await,
             None => require_exists(self.file.policies.contains_key(name), "policy", name),

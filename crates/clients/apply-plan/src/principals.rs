@@ -85,7 +85,12 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
 
     /// Plans creating a user if it is missing, and the changes to its boundary, tags, policies,
     /// groups, fixed roles and login.
-    pub(crate) async fn plan_user(&mut self, name: &str, user: &file::User, response: anyhow::Result<GetUserResponse>) -> anyhow::Result<()> {
+    pub(crate) async fn plan_user(
+        &mut self,
+        name: &str,
+        user: &file::User,
+        response: anyhow::Result<GetUserResponse>,
+    ) -> anyhow::Result<()> {
         let principal = || format!("user/{name}");
         let current = self.existing_or_creatable("user", name, response)?.and_then(|it| it.user);
         self.check_team(name, current.as_ref().map(|user| &user.arn)).await?;
@@ -172,7 +177,12 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
     }
 
     /// Plans creating or updating an IAM role, and the changes to its boundary, tags and policies.
-    pub(crate) async fn plan_role(&mut self, name: &str, role: &file::Role, response: anyhow::Result<GetRoleResponse>) -> anyhow::Result<()> {
+    pub(crate) async fn plan_role(
+        &mut self,
+        name: &str,
+        role: &file::Role,
+        response: anyhow::Result<GetRoleResponse>,
+    ) -> anyhow::Result<()> {
         let (principal, trust) = (format!("role/{name}"), &role.trust.0);
         let seconds = role.max_session.as_deref().map(span_seconds);
         let seconds = seconds.transpose().map_err(anyhow::Error::msg)?;

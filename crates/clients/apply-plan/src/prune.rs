@@ -21,7 +21,7 @@ use strongroom_admin_workflows::{
 use strongroom_policy::{PolicyDocument, PolicyKind, Team};
 
 use self::references::{PrincipalReferences, ReferenceOrigin, ReferenceSource};
-use crate::{access::fetch_policy, ApplyHost, ApplyPlan, OWNER_TAG};
+use crate::{ApplyHost, ApplyPlan, OWNER_TAG, access::fetch_policy};
 
 /// A user or role in the cluster, in its state before the file's changes.
 #[derive(Default)]
@@ -378,7 +378,8 @@ impl<'a, H: ApplyHost> ApplyPlan<'a, H> {
     async fn policy_has_deny(&self, name: &str) -> anyhow::Result<bool> {
         let will_deny =
             self.file.policies.get(name).map_or(Ok(false), |wanted| has_deny(&wanted.0))?;
-        Ok(will_deny || has_deny(&fetch_policy(self.host, name).await?.unwrap_or_default().document)?)
+        Ok(will_deny
+            || has_deny(&fetch_policy(self.host, name).await?.unwrap_or_default().document)?)
     }
 
     /// Returns the holders that would lose the group or policy `name` if it were deleted. Adds a

@@ -94,7 +94,8 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
 
         let aliases = file.keys.keys().chain(file.aliases.keys());
         let aliases = aliases.map(|alias| full_alias_name(alias)).collect();
-        let mut explainer = Explainer { plan: self, keys, aliases, application_keys: <_>::default() };
+        let mut explainer =
+            Explainer { plan: self, keys, aliases, application_keys: <_>::default() };
         explainer.application_keys = explainer.find_application_keys(&principals);
         let mut missing = &own - &self.new_principals;
         for principal in &principals {

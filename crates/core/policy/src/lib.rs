@@ -115,8 +115,8 @@ mod values;
 mod waiver;
 
 pub use access_paths::{
-    AccessFact, CandidateSearch, ChangeableValues, PathOrigin, PolicyAccessPath, ResourceFeature, ResourceSelection, TracedAccessPath, find_access_paths,
-    trace_access_paths,
+    AccessFact, CandidateSearch, ChangeableValues, PathOrigin, PolicyAccessPath, ResourceFeature,
+    ResourceSelection, TracedAccessPath, find_access_paths, trace_access_paths,
 };
 pub use actions::{AccessLevel, Action, ActionResourceType, ActionSet, required_actions};
 pub use compact::compact_json;

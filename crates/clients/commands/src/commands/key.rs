@@ -62,10 +62,7 @@ Examples:
     /// Take a key away from one application; this works on every node at once
     Disallow(access::DisallowArgs),
     /// Show everybody who can use a key, and by which policy, grant or role
-    Users {
-        /// Key id, alias, or ARN
-        key_id: String,
-    },
+    Users(users::UsersArgs),
     /// Write the public key of a key pair
     PublicKey(PublicKeyArgs),
     /// Show a service-managed key, and create it if it does not exist
@@ -211,7 +208,7 @@ pub(crate) async fn run(mut command: KeyCommand, session: CommandSession) -> any
         KeyCommand::Create(args) => create_key(args, &session).await?,
         KeyCommand::Allow(args) => access::allow_key_access(args, &session).await?,
         KeyCommand::Disallow(args) => access::disallow_key_access(args, &session).await?,
-        KeyCommand::Users { key_id } => users::show_key_users(&key_id, &session).await?,
+        KeyCommand::Users(args) => return users::run(args, &session).await,
         KeyCommand::List(args) => list::run(args, &session).await?,
         KeyCommand::Show { key_id } => {
             let call = client.describe_key(DescribeKeyRequest { key_id });

@@ -220,7 +220,11 @@ impl<'a> AccessReview<'a> {
     }
 
     /// Uses the index of a review of another state, from which this one differs only in these rows.
-    pub fn use_index_of(&mut self, other: &Self, differing: impl Iterator<Item = (RowTable, RowId)>) {
+    pub fn use_index_of(
+        &mut self,
+        other: &Self,
+        differing: impl Iterator<Item = (RowTable, RowId)>,
+    ) {
         self.index.build_on(&other.index, differing);
     }
 
@@ -401,7 +405,8 @@ impl<'a> AccessReview<'a> {
     /// Whether the reviewer may see a key with its users.
     fn is_visible(&self, id: KeyId) -> Result<bool, ReadError> {
         Ok(self.named_keys.contains(&RowId::key(id))
-            || (self.reviewer.may_find(id)? && self.may_see_users_of(Some(&KeyReference::Id(id)))?))
+            || (self.reviewer.may_find(id)?
+                && self.may_see_users_of(Some(&KeyReference::Id(id)))?))
     }
 
     /// Returns a key to examine.

@@ -5,8 +5,9 @@ use std::sync::{Arc, LazyLock};
 
 use strongroom_audit::Operation;
 use strongroom_policy::{
-    self as policy, Action, ActionSet, ApplicablePolicies, CandidateSearch, ChangeableValues, NamedPolicy, PolicyDocument, PolicyKind,
-    PolicyRequest, ResourceSelection, TracedAccessPath, WAIVER_ACTION, trace_access_paths,
+    self as policy, Action, ActionSet, ApplicablePolicies, CandidateSearch, ChangeableValues,
+    NamedPolicy, PolicyDocument, PolicyKind, PolicyRequest, ResourceSelection, TracedAccessPath,
+    WAIVER_ACTION, trace_access_paths,
 };
 
 use super::{index::ResourceKind, reviewed_key::ReviewedKey};
@@ -105,7 +106,9 @@ impl Identity {
         let mut reader = DecisionReader::for_cluster(ctx);
         let policies = CallerPolicies::read(&mut reader, &caller)?;
         let trust = match caller.principal.kind {
-            PrincipalKind::Role => reader.find::<RoleTrust>(RowId::principal(caller.principal.id))?,
+            PrincipalKind::Role => {
+                reader.find::<RoleTrust>(RowId::principal(caller.principal.id))?
+            }
             PrincipalKind::User => None,
         };
         let has_session_tags = trust.is_some_and(|own| own.document.can_allow(Action::TagSession));
@@ -150,8 +153,11 @@ impl Identity {
         self.policies.evaluate(&mut reader, &self.caller, request, target, |evaluation| {
             let identity = premise.identity(evaluation.policies.identity);
             let boundary = evaluation.policies.boundary.filter(|_| !premise.removes_boundary);
-            let policies =
-                ApplicablePolicies { identity: &identity, boundary, ..ApplicablePolicies::default() };
+            let policies = ApplicablePolicies {
+                identity: &identity,
+                boundary,
+                ..ApplicablePolicies::default()
+            };
             let search =
                 CandidateSearch::new(&evaluation.request, self.changeable(premise), &stem, actions);
             ResourceSelection::any_of([
@@ -247,7 +253,8 @@ impl Identity {
                 grants: &grants,
                 session: present.session,
             };
-            let mut paths = trace_access_paths(&evaluation.request, &policies, self.changeable(premise));
+            let mut paths =
+                trace_access_paths(&evaluation.request, &policies, self.changeable(premise));
             // A statement waives nothing for a key unless it also covers each of its aliases.
             for alias in &aliases {
                 let request = PolicyRequest { resource: alias, ..evaluation.request };

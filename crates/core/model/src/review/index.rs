@@ -100,7 +100,8 @@ impl ResourceKind {
             Self::Principal => reader.find::<Principal>(row)?.map(|found| of_principal(&found)),
             Self::Role => read_role(ctx, row)?.map(|found| {
                 let assume = [Action::AssumeRole].into_iter().collect();
-                [of_principal(&found.role), found.trust.document.features_of_callers(assume)].concat()
+                [of_principal(&found.role), found.trust.document.features_of_callers(assume)]
+                    .concat()
             }),
             Self::Group => reader
                 .find::<Group>(row)?
@@ -134,7 +135,8 @@ fn read_key_features(
         features.extend(aliases.0.iter().map(|alias| ResourceFeature::alias(alias.as_bytes())));
     }
     if key.has_policy {
-        features.extend(reader.must_find::<KeyPolicy>(row)?.document.features_of_callers(*KEY_ACTIONS));
+        features
+            .extend(reader.must_find::<KeyPolicy>(row)?.document.features_of_callers(*KEY_ACTIONS));
     }
     for found in read_grantees(ctx, &key)? {
         features.push(ResourceFeature::caller(found.grantee.as_bytes()));
@@ -291,8 +293,12 @@ impl<'a> IndexReader<'a> {
         let affected = |(table, row): (RowTable, RowId)| {
             ResourceKind::affected_by(table).iter().map(move |kind| (*kind, row))
         };
-        let base = BaseIndex { reader: other.clone(), differing: differing.flat_map(affected).collect() };
-        *self = Self { base: Some(Box::new(base)), ..Self::new(self.ctx, self.list_rows, Arc::default()) };
+        let base =
+            BaseIndex { reader: other.clone(), differing: differing.flat_map(affected).collect() };
+        *self = Self {
+            base: Some(Box::new(base)),
+            ..Self::new(self.ctx, self.list_rows, Arc::default())
+        };
     }
 
     /// Returns the rows of a kind that belong into `index`.
@@ -321,9 +327,7 @@ impl<'a> IndexReader<'a> {
         }
         let listed = match kinds.entry(kind) {
             Entry::Occupied(entry) => entry.into_mut(),
-            Entry::Vacant(entry) => {
-                entry.insert(KindIndex::new(self.list(kind)?, *bytes_max))
-            }
+            Entry::Vacant(entry) => entry.insert(KindIndex::new(self.list(kind)?, *bytes_max)),
         };
         while let Some(row) = listed.unread.first().copied() {
             listed.store(row, kind.read_features(self.ctx, row)?, *bytes_max);
@@ -358,7 +362,8 @@ impl<'a> IndexReader<'a> {
         // Small limits come first, so that an intersection costs no more than its smallest part.
         let grow = |limit: &usize| (*limit < max).then(|| max.min(limit * SELECTION_GROWTH));
         let mut limits = std::iter::successors(Some(SELECTION_GROWTH), grow);
-        let own = self.read(kind, |index| limits.find_map(|limit| index.collect(selection, limit)))?;
+        let own =
+            self.read(kind, |index| limits.find_map(|limit| index.collect(selection, limit)))?;
         let Some(base) = &self.base else { return Ok(own) };
         Ok(own.zip(base.reader.select(kind, selection, max)?).map(|(own, other)| &own | &other))
     }

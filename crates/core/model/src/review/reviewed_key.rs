@@ -7,7 +7,9 @@ use std::{
 
 use strongroom_base::KeyId;
 use strongroom_crypto::KeyUsage;
-use strongroom_policy::{AccessLevel, Action, ActionResourceType, ActionSet, PolicyCaller, WAIVER_ACTION};
+use strongroom_policy::{
+    AccessLevel, Action, ActionResourceType, ActionSet, PolicyCaller, WAIVER_ACTION,
+};
 
 use crate::{
     algorithms::can_be_granted,
@@ -123,7 +125,15 @@ impl ReviewedKey {
             name => name.is_some_and(|name| can_be_granted(name, row.spec, row.usage)),
         };
         let uses = USES.into_iter().filter(is_supported).collect();
-        Ok(Some(Self { row, policy, grantees, grant_names, sessions, uses, visible_aliases: Vec::new() }))
+        Ok(Some(Self {
+            row,
+            policy,
+            grantees,
+            grant_names,
+            sessions,
+            uses,
+            visible_aliases: Vec::new(),
+        }))
     }
 
     /// Whether callers can change the key's policy, grants, tags and aliases.
@@ -157,7 +167,8 @@ mod tests {
 
     #[test]
     fn the_uses_are_those_of_the_table_of_operations() {
-        let uses = Operation::ALL.iter().filter(|operation| operation.kind() == AuditEventKind::Use);
+        let uses =
+            Operation::ALL.iter().filter(|operation| operation.kind() == AuditEventKind::Use);
         let actions = uses.flat_map(|operation| required_actions(*operation)).copied();
         let on_keys = actions.filter(|action| action.resource() == ActionResourceType::Key);
         assert_eq!(BTreeSet::from_iter(on_keys.map(Action::name)), USES.map(Action::name).into());

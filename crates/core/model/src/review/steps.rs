@@ -234,7 +234,8 @@ impl<'a, 'i> StepSearch<'a, 'i> {
         let caller = &self.identity.caller;
         let groups = &caller.attachments.rules.groups;
         let mut rows = BTreeSet::from_iter(groups.iter().map(|name| group_row(self.ctx, name)));
-        if caller.principal.kind == PrincipalKind::User && self.may_call(Action::IamAddUserToGroup) {
+        if caller.principal.kind == PrincipalKind::User && self.may_call(Action::IamAddUserToGroup)
+        {
             rows.extend(self.candidates(ResourceKind::Group, Action::IamAddUserToGroup)?);
         }
         for row in rows {

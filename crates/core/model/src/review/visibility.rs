@@ -101,7 +101,8 @@ impl<'a> Reviewer<'a> {
 
     /// Whether the reviewer may learn that a key exists.
     pub(super) fn may_find(&self, key: KeyId) -> Result<bool, ReadError> {
-        Ok(self.lists_keys || self.may_call(Operation::DescribeKey, Some(&KeyReference::Id(key)))?)
+        Ok(self.lists_keys
+            || self.may_call(Operation::DescribeKey, Some(&KeyReference::Id(key)))?)
     }
 
     /// Whether the reviewer may perform an operation, on `key` if one is given.

@@ -68,9 +68,11 @@ impl<'a> CandidateSearch<'a> {
         // A team's policy lets the waiver through without an `Allow` for it.
         let within_boundary =
             boundary.filter(|own| !own.is_team_policy).map(|own| self.allowed_by(own));
-        let denials = identity.chain(boundary).flat_map(|own| &own.statements).filter(|statement| {
-            statement.effect == Effect::Deny && self.actions.without(statement.actions).is_empty()
-        });
+        let denials =
+            identity.chain(boundary).flat_map(|own| &own.statements).filter(|statement| {
+                statement.effect == Effect::Deny
+                    && self.actions.without(statement.actions).is_empty()
+            });
         let spared = denials.map(|statement| self.spared_by(statement));
         ResourceSelection::all_of([allowed].into_iter().chain(within_boundary).chain(spared))
     }
@@ -126,7 +128,9 @@ impl<'a> CandidateSearch<'a> {
     fn spared_by(&self, denial: &Statement) -> ResourceSelection {
         let covers_all = |pattern: &PolicyPattern| {
             self.is_known(pattern)
-                && pattern.resolve(self.values).is_ok_and(|text| matches_every_arn(&text, self.stem))
+                && pattern
+                    .resolve(self.values)
+                    .is_ok_and(|text| matches_every_arn(&text, self.stem))
         };
         let uncovered = match &denial.resources {
             Some(resources) if resources.except => self.by_arns(&resources.list),
@@ -170,7 +174,9 @@ impl<'a> CandidateSearch<'a> {
     ) -> ResourceSelection {
         ResourceSelection::any_of(patterns.iter().map(|pattern| match self.is_known(pattern) {
             // A variable without a value matches nothing.
-            true => pattern.resolve(self.values).map_or(ResourceSelection::NONE, |text| select(&text)),
+            true => {
+                pattern.resolve(self.values).map_or(ResourceSelection::NONE, |text| select(&text))
+            }
             false => ResourceSelection::All,
         }))
     }
@@ -186,10 +192,11 @@ impl<'a> CandidateSearch<'a> {
                 self.by_patterns(patterns, |text| ResourceSelection::by_pattern(text, tag))
             }
             // A request can name a key only by one of the key's aliases.
-            Key::ResourceAliases | Key::RequestAlias if !self.open.has(Key::ResourceAliases) => self
-                .by_patterns(patterns, |text| {
+            Key::ResourceAliases | Key::RequestAlias if !self.open.has(Key::ResourceAliases) => {
+                self.by_patterns(patterns, |text| {
                     ResourceSelection::by_pattern(text, ResourceFeature::alias)
-                }),
+                })
+            }
             // The comparison is written the other way round: the caller's value must equal a tag.
             key if self.is_of_caller(key)
                 && !self.open.has(Key::ResourceTag)
@@ -197,11 +204,9 @@ impl<'a> CandidateSearch<'a> {
                 && let [TemplatePart::Variable { key: Key::ResourceTag, name, default: None }] =
                     &**parts =>
             {
-                ResourceSelection::any_of(
-                    texts_of(self.values, key, &condition.name).iter().map(|value| {
-                        ResourceSelection::Has(ResourceFeature::tag(name, value.as_bytes()))
-                    }),
-                )
+                ResourceSelection::any_of(texts_of(self.values, key, &condition.name).iter().map(
+                    |value| ResourceSelection::Has(ResourceFeature::tag(name, value.as_bytes())),
+                ))
             }
             _ => ResourceSelection::All,
         }
@@ -254,7 +259,9 @@ impl PolicyDocument {
         let mut features = Vec::new();
         for statement in self.statements_allowing_any(actions) {
             match &statement.principals {
-                Some(named) if !named.except && !named.list.contains(&PrincipalPattern::Everyone) => {
+                Some(named)
+                    if !named.except && !named.list.contains(&PrincipalPattern::Everyone) =>
+                {
                     // An account leaves the decision to the caller's own policies.
                     features.extend(named.list.iter().filter_map(|principal| match principal {
                         PrincipalPattern::Arn(arn) => Some(ResourceFeature::caller(arn.as_bytes())),
@@ -264,7 +271,8 @@ impl PolicyDocument {
                 _ => {
                     let mut conditions = statement.conditions.iter();
                     let required = conditions.find_map(|own| required_callers(statement, own));
-                    features.extend(required.unwrap_or_else(|| vec![ResourceFeature::any_caller()]));
+                    features
+                        .extend(required.unwrap_or_else(|| vec![ResourceFeature::any_caller()]));
                 }
             }
         }

@@ -212,8 +212,9 @@ mod tests {
     /// Returns every text of up to `count` of these pieces.
     fn texts(pieces: &[&str], count: usize) -> Vec<String> {
         let shorter = if count == 0 { Vec::new() } else { texts(pieces, count - 1) };
-        let longer =
-            shorter.iter().flat_map(|text| pieces.iter().map(move |piece| format!("{text}{piece}")));
+        let longer = shorter
+            .iter()
+            .flat_map(|text| pieces.iter().map(move |piece| format!("{text}{piece}")));
         longer.chain([String::new()]).collect()
     }
 

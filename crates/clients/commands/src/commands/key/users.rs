@@ -2,13 +2,26 @@
 
 use std::collections::BTreeSet;
 
+use anyhow::ensure;
+use clap::Args;
 use serde_json::json;
-use strongroom_admin_workflows::key_users::{self, KeyUser};
+use strongroom_admin_workflows::{
+    Calls as _,
+    access_review::{self, AccessReviewCsv},
+    effective_access::REQUIREMENT,
+    key_users::{self, KeyUser},
+    v1::ListEffectiveAccessRequest,
+};
 
 use crate::{
+    commands::EXIT_SUCCESS,
     connect::CommandSession,
-    output::{CellTone, Output, printable},
-    progress::with_spinner,
+    output::{
+        CellTone, Output,
+        list::{CsvArg, ListPrinter},
+        printable,
+    },
+    progress::{counting_bar, with_spinner},
     workflows,
 };
 
@@ -17,9 +30,79 @@ const OPERATIONS_WIDTH: usize = 72;
 const WITHOUT_APPROVAL: &str = "manages the key's aliases and deletion without a second person";
 const ADMINISTRATOR_STEP: &str = "as an administrator, who can give this right to anybody";
 
-/// Runs `key users`: prints each user and role that can use a key, with its access paths and
-/// operations.
-pub(super) async fn show_key_users(key_id: &str, session: &CommandSession) -> anyhow::Result<()> {
+/// The exit code of an access review that leaves something out. Failures exit with 1.
+const EXIT_INCOMPLETE: u8 = 3;
+
+#[derive(Args)]
+#[command(after_help = "\
+With --csv, each access path is a row, and those that change a key are included. If your rights
+hide something, the last rows say so, and the command exits with 3.
+
+Examples:
+  strongroom key users orders
+  strongroom key users --csv > access-review.csv")]
+pub(crate) struct UsersArgs {
+    /// Key id, alias, or ARN. With --csv, omit it to review all keys
+    #[arg(required_unless_present = "csv")]
+    key_id: Option<String>,
+    #[command(flatten)]
+    format: CsvArg,
+}
+
+/// Runs `key users`, and returns the exit code.
+pub(super) async fn run(args: UsersArgs, session: &CommandSession) -> anyhow::Result<u8> {
+    match &args.key_id {
+        Some(key_id) if !args.format.csv => {
+            show_key_users(key_id, session).await.map(|()| EXIT_SUCCESS)
+        }
+        _ => print_review(&args, session).await,
+    }
+}
+
+/// Prints the access to one key, or to all, as CSV. It holds one page at a time.
+async fn print_review(args: &UsersArgs, session: &CommandSession) -> anyhow::Result<u8> {
+    let mut list = ListPrinter::new(session.output, "paths", &[])
+        .with_csv(args.format, &access_review::COLUMNS)?;
+    let mut request = match &args.key_id {
+        Some(key) => ListEffectiveAccessRequest {
+            key_ids: vec![workflows::describe_key(session, key).await?.key_id],
+            all_principals: true,
+            ..<_>::default()
+        },
+        None => ListEffectiveAccessRequest { everything: true, ..<_>::default() },
+    };
+    let bar = counting_bar(session.output, "checking users and roles");
+    // `list` was created for CSV, so it needs neither JSON nor cells.
+    let mut print = |lines: &[String]| {
+        bar.suspend(|| list.print_page_with_csv(lines, |_| (), |_| [], String::clone))
+    };
+    let (mut review, mut unchecked) = (AccessReviewCsv::default(), BTreeSet::new());
+    loop {
+        let page = session.call(request.clone()).await?;
+        ensure!(page.hidden_key_ids.is_empty(), "you may not list this key's users: {REQUIREMENT}");
+        ensure!(
+            page.everything == request.everything,
+            "a node of an earlier version can't review all keys: finish the upgrade first"
+        );
+        print(&Vec::from_iter(page.principals.iter().map(|principal| review.lines(principal))))?;
+        bar.set_length(page.total.into());
+        bar.set_position(page.examined.into());
+        unchecked.extend(page.unchecked);
+        request.marker = page.next_marker;
+        if request.marker.is_empty() {
+            break;
+        }
+    }
+    // The file is passed on without standard error, so it must say itself what it lacks.
+    print(&Vec::from_iter(unchecked.iter().map(|what| access_review::incomplete_line(what))))?;
+    drop(bar);
+    list.finish()?;
+    unchecked.iter().for_each(|what| eprintln!("warning: not checked: {}", printable(what)));
+    Ok(if unchecked.is_empty() { EXIT_SUCCESS } else { EXIT_INCOMPLETE })
+}
+
+/// Prints each user and role that can use a key, with its access paths and operations.
+async fn show_key_users(key_id: &str, session: &CommandSession) -> anyhow::Result<()> {
     let (output, key) = (session.output, workflows::describe_key(session, key_id).await?);
     let (mut all, mut unchecked, mut marker) = (Vec::new(), BTreeSet::new(), String::new());
     let needs_approval = loop {

@@ -53,7 +53,8 @@ impl Subject {
         for position in 0..self.callers.len() {
             let mut sorted = StepsByKey::default();
             for (position_of_step, step) in self.callers[position].steps.iter().enumerate() {
-                let selection = self.select_after(review, &self.callers[position].identity, step)?;
+                let selection =
+                    self.select_after(review, &self.callers[position].identity, step)?;
                 let Some(keys) = select(&selection, KEYS_OF_STEP_MAX)? else {
                     sorted.on_every_key.push(position_of_step);
                     wanted.push(selection);

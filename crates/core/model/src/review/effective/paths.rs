@@ -237,7 +237,10 @@ impl Subject {
         let mut actions = Vec::from_iter(key.reviewed_actions());
         if let Some(premise) = review.query.covering_premise() {
             actions.retain(|action| {
-                premise.added.iter().any(|policy| policy.as_named_policy().document.can_allow(*action))
+                premise
+                    .added
+                    .iter()
+                    .any(|policy| policy.as_named_policy().document.can_allow(*action))
             });
             let mut covered = self.paths_under(review.ctx, key, &actions, &premise)?;
             let is_by_policy =

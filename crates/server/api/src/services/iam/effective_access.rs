@@ -10,8 +10,8 @@ use prost::Message as _;
 use strongroom_audit::Operation;
 use strongroom_base::{KeyId, limits};
 use strongroom_model::{
-    AccessIndex, AccessQuery, AccessReview, AccessSource, CredentialStatus, DecisionContext, EffectivePath,
-    ReadError, ReviewedPrincipal,
+    AccessIndex, AccessQuery, AccessReview, AccessSource, CredentialStatus, DecisionContext,
+    EffectivePath, ReadError, ReviewedPrincipal,
 };
 use strongroom_node::commit::{attempt::search, caller::UnverifiedCaller, errors};
 use strongroom_policy::Key as ConditionKey;

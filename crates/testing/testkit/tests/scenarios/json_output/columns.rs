@@ -23,6 +23,8 @@ impl Columns {
     pub(super) fn into_items(mut self) -> impl Iterator<Item = Item> {
         let csv = strongroom_admin_workflows::csv::events::COLUMNS;
         self.0.insert("audit list --csv".to_owned(), csv.map(str::to_owned).to_vec());
+        let csv = strongroom_admin_workflows::access_review::COLUMNS;
+        self.0.insert("key users --csv".to_owned(), csv.map(str::to_owned).to_vec());
         self.0.into_iter().map(|(table, titles)| {
             let numbered = titles.iter().zip(1..).map(|(title, place)| format!("{place} {title}"));
             numbered.fold(Item::new(table), Item::with)
