@@ -18,6 +18,7 @@ const REDACTED: &[&str] = &[
     "strongroom.store.v1.BackupScheduleRow",
     "strongroom.store.v1.CertificateAuthorityRow",
     "strongroom.store.v1.ContextPair",
+    "strongroom.store.v1.DeletedKeyNotesRow",
     "strongroom.store.v1.GranteeRow",
     "strongroom.store.v1.GroupRow",
     "strongroom.store.v1.KeyAliasesRow",

@@ -87,6 +87,20 @@ facts! {
     /// The id of the caller's certificate, in an audit record without a body. Since cluster version
     /// 16.
     Certificate = 20, "certificate";
+    /// When key material was deleted, in Unix milliseconds. The events of its deletion and of its
+    /// destruction have the same value. Since cluster version 25, like the next five.
+    DeletedMs = 21, "deleted_ms";
+    /// 1 if the cluster has examined its backup location, and 0 if it had none.
+    CheckedLocation = 22, "checked_location";
+    /// The number of manual backups that may still have destroyed key material.
+    ManualBackups = 23, "manual_backups";
+    /// The number of earlier backup locations that may still have destroyed key material.
+    EarlierLocations = 24, "earlier_locations";
+    /// The number of other regions that have had a destroyed key.
+    OtherRegions = 25, "other_regions";
+    /// 1 if destroyed key material is older than an upgrade or a restore, so that the cluster does not
+    /// know all its copies.
+    UncountedCopies = 26, "uncounted_copies";
     /// The principal that was acted on.
     Principal = 128, "principal";
     /// The token that was acted on.
@@ -104,6 +118,8 @@ facts! {
     History = 134, "history";
     /// The first bytes of the state hash of the backup that a key was restored from.
     SourceState = 135, "source_state";
+    /// The first bytes of the id of key material. Since cluster version 25.
+    Material = 136, "material";
 }
 
 impl FactName {
@@ -148,6 +164,7 @@ impl fmt::Display for AuditFact {
         match self {
             Self::Number(FactName::Certificate, id) => strongroom_base::CertificateId(*id).fmt(f),
             Self::Number(_, value) => value.fmt(f),
+            Self::Id(FactName::Material, id) => data_encoding::HEXLOWER.encode_write(id, f),
             Self::Id(_, id) => strongroom_base::KeyId::from_bytes(*id).fmt(f),
         }
     }

@@ -5,6 +5,7 @@
 //! removing or changing one is detected. This crate uses no I/O, clock or randomness. The proposing
 //! node creates leaves, the crate `state` appends them, and readers decode and verify them.
 
+mod certificate;
 mod checkpoint;
 mod commitment;
 mod detail;
@@ -22,6 +23,7 @@ pub mod tile;
 mod tree;
 mod uses;
 
+pub use certificate::{CertificateError, CertifiedEvent, DestructionCertificate};
 pub use checkpoint::{AuditReceipt, Checkpoint};
 pub use commitment::LeafCommitments;
 pub use detail::{AuditFact, FactName, LeafFacts, LeafFactsError};

@@ -5,6 +5,7 @@ pub(crate) mod aliases;
 pub(crate) mod announcement;
 mod configuration;
 mod creation;
+pub(crate) mod deleted;
 pub(crate) mod deletion;
 pub(crate) mod dependent_rows;
 mod description;

@@ -195,6 +195,16 @@ pub use events::{AttemptMetadata, CallDetails, EventDraft, EventItemDraft, facts
 pub use keys::aliases::{
     AliasView, aliases_of_key, create_alias, delete_alias, update_alias, view_alias,
 };
+pub use keys::deleted::{
+    copies::note_manual_backup,
+    destruction::{
+        DELETIONS_PER_DECISION_MAX, Deletion, find_deleted_key, record_destructions,
+        set_destruction_progress,
+    },
+    labels::KeyLabels,
+    upkeep::{FoundProofs, drop_deleted_keys, store_event_proofs},
+    views::DeletedKeyView,
+};
 pub use keys::deletion::{
     PendingDeletion, ScheduleKeyDeletion, cancel_key_deletion, schedule_key_deletion,
 };
@@ -203,7 +213,7 @@ pub use keys::earlier_key_of_alias;
 pub use keys::import::{
     DeleteImportedKeyMaterial, DeletedMaterial, GetParametersForImport, ImportKeyMaterial,
     ImportType, ImportedKey, IssuedImportParameters, delete_imported_key_material,
-    get_parameters_for_import, import_key_material, material_expiry,
+    get_parameters_for_import, import_key_material, material_expiry, parse_material_id,
 };
 pub use keys::multi_region::{
     KeyRegionRequest, ReceivedKeySync, ReplicaKeySettings, ReplicaStatus, SyncMessage, SyncPlan,
@@ -219,6 +229,9 @@ pub use keys::rotation::{
     list_key_rotations, rotate_key_on_demand,
 };
 pub use keys::schedule::perform_due_tasks;
+pub use keys::search::{
+    DeletedKeyListing, DeletedKeySearch, DeletedKeyVerdict, describe_deleted_key,
+};
 pub use keys::search::{
     KeyCandidates, KeyFilter, KeyInventory, KeyListing, KeySearch, KeySummary, KeyVerdict,
     ListedKey, UncheckedCause,
@@ -265,6 +278,10 @@ pub use rows::{
     RestorationInfo, RestoredKeyVersion, RoleTokensGeneration, RoleTrust, RotationSchedule,
     RotationType, Row, ScheduledDeletion, ScheduledKeyTask, ServiceKeys, StrictPermissions,
     TokenById, TokenRecord, TypedRow, UserAccessKey,
+};
+pub use rows::{
+    BackupCopies, DeletedKey, DeletedKeyId, DeletedKeyNotes, DeletedKeyTags, DeletionQueue,
+    Destruction, DestructionProgress, EventProof, QueuedDeletion,
 };
 pub use rows::{DeletedAlias, KeyDeletedAliases};
 pub use strongroom_base::{Region, RegionError};

@@ -41,6 +41,7 @@ use crate::{
     decision_context::DecisionContext,
     errors::{FieldProblem, Refusal},
     events::{EventDraft, facts},
+    keys::deleted::RecordChanges,
     rows::{
         BackupSchedule, IamPermissions, Principal, PrincipalAttachments,
         cluster::ClusterInfo,
@@ -177,8 +178,10 @@ pub fn finish(ctx: &DecisionContext<'_>, held: &HeldChanges) -> Result<Decision,
     let declines_hold = read_accepted_risks(&mut reader)?.0.contains_key(RISK_NEW_KEYS);
     let schedule = schedule.filter(|_| !declines_hold);
     let progress = schedule.as_ref().map(|_| BackupProgress::read(&mut reader)).transpose()?;
+    let unknown_copies = RecordChanges::for_migration(&mut reader)?;
 
     let mut writer = reader.finish_reading(AccessProof::without_caller());
+    unknown_copies.write(&mut writer);
     writer.put(RowId::singleton(), audit_settings.migrated());
     if let Some((schedule, progress)) = schedule.zip(progress) {
         let in_force = Some(schedule.history).filter(|it| *it == ctx.cluster.history);

@@ -9,6 +9,7 @@ mod audit;
 mod backups;
 mod certificates;
 pub(crate) mod cluster;
+mod deleted_keys;
 mod exposed;
 mod feeds;
 mod grants;
@@ -42,6 +43,10 @@ pub use approvals::{
 pub use audit::{AuditArchive, AuditRetentionLimits, AuditSettings};
 pub use backups::{BackupRuns, BackupSchedule, LastBackup, ObjectStoreAccess};
 pub use certificates::{CallerCertificate, CertificateAuthority, NodeInvitation};
+pub use deleted_keys::{
+    BackupCopies, DeletedKey, DeletedKeyId, DeletedKeyNotes, DeletedKeyTags, DeletionQueue,
+    Destruction, DestructionProgress, EventProof, QueuedDeletion,
+};
 pub use exposed::ExposedCredentials;
 pub use feeds::{AuditFeed, FeedProgress, FeedTarget};
 pub use grants::{Grant, GranteeGrants, KeyGrants};
@@ -64,6 +69,7 @@ pub use service::ServiceKeys;
 pub use version::{KeyVersionOrigin, RotationType};
 
 use strongroom_crypto::{KeyMaterial, SecretBytes};
+use strongroom_store_proto as format;
 
 use self::cluster::RecordError;
 use crate::rows::tables::{RowId, RowTable};
@@ -129,6 +135,11 @@ pub enum TypedRow {
     PolicyDetails(PolicyDetails),
     PolicyVersion(PolicyVersion),
     InlinePolicy(InlinePolicy),
+    DeletedKey(DeletedKey),
+    DeletedKeyTags(DeletedKeyTags),
+    QueuedDeletion(QueuedDeletion),
+    DeletedKeyNotes(DeletedKeyNotes),
+    BackupCopies(BackupCopies),
     JournalEntry(JournalEntry),
     Lock(LockOutRecord),
     EndedCredential(DeletedCredential),
@@ -230,6 +241,11 @@ rows! {
     PolicyDetails => PolicyDetails of PolicyDetails,
     PolicyVersion => PolicyVersion of PolicyVersions,
     InlinePolicy => InlinePolicy of InlinePolicies,
+    DeletedKey => DeletedKey of DeletedKeys,
+    DeletedKeyTags => DeletedKeyTags of DeletedKeyTags,
+    QueuedDeletion => QueuedDeletion of DeletionQueue,
+    DeletedKeyNotes => DeletedKeyNotes of DeletedKeyNotes,
+    BackupCopies => BackupCopies of BackupCopies,
     JournalEntry => JournalEntry of Journal,
     LockOutRecord => Lock of Locks,
     DeletedCredential => EndedCredential of EndedCredentials,
@@ -307,6 +323,15 @@ impl TypedRow {
             RowTable::PolicyDetails => Self::PolicyDetails(PolicyDetails::decode(plaintext)?),
             RowTable::PolicyVersions => Self::PolicyVersion(PolicyVersion::decode(plaintext)?),
             RowTable::InlinePolicies => Self::InlinePolicy(InlinePolicy::decode(plaintext)?),
+            RowTable::DeletedKeys => Self::DeletedKey(DeletedKey::decode(plaintext)?),
+            RowTable::DeletedKeyTags => {
+                Self::DeletedKeyTags(DeletedKeyTags(KeyTags::decode(plaintext)?))
+            }
+            RowTable::DeletionQueue => Self::QueuedDeletion(QueuedDeletion::decode(plaintext)?),
+            RowTable::DeletedKeyNotes => Self::DeletedKeyNotes(DeletedKeyNotes::decode(plaintext)?),
+            RowTable::BackupCopies => {
+                Self::BackupCopies(BackupCopies(format::decode("BackupCopiesRow", plaintext)?))
+            }
             RowTable::Journal => Self::JournalEntry(JournalEntry::decode(plaintext)?),
             RowTable::AcceptedRisks => Self::AcceptedRisks(AcceptedRisks::decode(plaintext)?),
             RowTable::ExposedCredentials => {
@@ -360,6 +385,11 @@ impl TypedRow {
             Self::PolicyDetails(row) => SecretBytes::take_from(row.encode()),
             Self::PolicyVersion(row) => SecretBytes::take_from(row.encode()),
             Self::InlinePolicy(row) => SecretBytes::take_from(row.encode()),
+            Self::DeletedKey(row) => SecretBytes::take_from(row.encode()),
+            Self::DeletedKeyTags(row) => SecretBytes::take_from(row.0.encode()),
+            Self::QueuedDeletion(_) => SecretBytes::take_from(QueuedDeletion::PLAINTEXT.to_vec()),
+            Self::DeletedKeyNotes(row) => SecretBytes::take_from(row.encode()),
+            Self::BackupCopies(row) => SecretBytes::take_from(format::encode(&row.0)),
             Self::JournalEntry(row) => SecretBytes::take_from(row.encode()),
             Self::AcceptedRisks(row) => SecretBytes::take_from(row.encode()),
             Self::ExposedCredentials(row) => SecretBytes::take_from(row.encode()),

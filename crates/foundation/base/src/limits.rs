@@ -562,6 +562,14 @@ pub const SUSPECTS_MAX: usize = 256;
 /// How long the journal of changes keeps an entry, which is as long as CloudTrail's event history
 /// does.
 pub const JOURNAL_KEPT_MS: u64 = 90 * 86_400_000;
+/// How long the record of a deleted key is kept after its destruction: three years, which covers the
+/// usual cycles of audits.
+pub const DELETED_KEYS_KEPT_MS: u64 = 1_096 * 86_400_000;
+/// How many records of destroyed keys are kept. Each takes about 2 KiB. Beyond that, the oldest go early.
+pub const DELETED_KEYS_MAX: usize = 100_000;
+/// How long the record of a destroyed key is kept in any case, so that one caller's flood of deletions
+/// leaves the others time to fetch their certificates.
+pub const DELETED_KEYS_KEPT_MIN_MS: u64 = 30 * 86_400_000;
 /// One person's quota in the journal of changes, which is enough to create a million keys.
 pub const JOURNAL_SHARE_BYTES: u64 = 384 << 20;
 /// One person's quota in the last sixteenth of the journal of changes, so that a flood leaves room

@@ -346,6 +346,8 @@ reasons! {
     NodeRemoved, "NODE_REMOVED";
     /// Deleted key material could not be erased yet.
     NotErased, "NOT_ERASED";
+    /// Deleted key material is not destroyed yet, so it has no certificate.
+    NotDestroyedYet, "NOT_DESTROYED_YET";
     /// The request must go to the member with the lowest node id, which is another node.
     NotFirstMember, "NOT_FIRST_MEMBER";
     /// The request acts on one specific node, but was sent to a front.
@@ -356,6 +358,8 @@ reasons! {
     NotUnsealedYet, "NOT_UNSEALED_YET";
     /// No node behind this front could take the request.
     NoServingNode, "NO_SERVING_NODE";
+    /// A key or material gets no certificate of destruction, for example because it exists.
+    NoCertificate, "NO_CERTIFICATE";
     /// The node could not take a snapshot.
     NoSnapshot, "NO_SNAPSHOT";
     /// The change could leave the cluster without a quorum.

@@ -950,6 +950,20 @@ operations! {
     // Every caller may ask, because each step has its own access check.
     RequestPlan = 388: Administration, Kms, [Change(OnlyGives, Journal)], NoKey,
         roles(ANY_ROLE, [WhoAmI]), any_node("Policies/RequestPlan", Changes);
+
+    /// The cluster records that no member and no file of the backup location has deleted key material.
+    RecordKeyDestruction = 389: Administration, Kms, [Upkeep], NoKey,
+        CLUSTER, NO_CALL;
+    /// Lists the deleted keys and deleted imported materials that the cluster remembers.
+    // Each record also needs `DescribeDeletedKey`.
+    ListDeletedKeys = 390: Administration, Kms, [], NoKey,
+        roles(ANY_ROLE, [ListKeys]), any_node("Keys/ListDeletedKeys", Reads);
+    /// Returns what the cluster remembers of a deleted key, or of a key's deleted materials.
+    DescribeDeletedKey = 391: Administration, Kms, [], NoKey,
+        roles(ANY_ROLE, [DescribeKey]), any_node("Keys/DescribeDeletedKey", Reads);
+    /// Returns the certificate that a deleted key, or a deleted imported material, is destroyed.
+    GetDestructionCertificate = 392: Administration, Kms, [], NoKey,
+        roles(ANY_ROLE, [DescribeKey]), any_node("Keys/GetDestructionCertificate", Reads);
 }
 
 /// The calls that are not recorded in the audit log.

@@ -5,8 +5,9 @@ use std::fmt;
 
 use crate::store::{
     AliasRow, AuditBody, AuditFeedRow, AuditSettingsRow, BackupRunsRow, BackupScheduleRow,
-    CertificateAuthorityRow, ContextPair, GranteeRow, GroupRow, KeyAliasesRow, KeyPolicyRow,
-    KeyRow, KeyTagsRow, PolicyRow, PrincipalRow, RolesRow, ServiceKey, StoredGrant, Tag,
+    CertificateAuthorityRow, ContextPair, DeletedKeyNotesRow, GranteeRow, GroupRow, KeyAliasesRow,
+    KeyPolicyRow, KeyRow, KeyTagsRow, PolicyRow, PrincipalRow, RolesRow, ServiceKey, StoredGrant,
+    Tag,
 };
 
 macro_rules! redacted {
@@ -28,6 +29,7 @@ redacted!(
     BackupScheduleRow,
     CertificateAuthorityRow,
     ContextPair,
+    DeletedKeyNotesRow,
     GranteeRow,
     GroupRow,
     KeyAliasesRow,

@@ -150,6 +150,11 @@ async fn archive_and_prune_audit_log(
         !planted(PlantedBug::PrunedBeforeArchived) && archiver.step(core, &retention, due).await?;
     let discards = retention.discards();
     let end = if discards { due } else { archiver.verified_end() };
+    // Certificates need the proofs of some events. If those can't be stored, their own job reports it,
+    // and pruning goes on, because a full disk would stop the node.
+    if end > 0 {
+        drop(crate::deleted_keys::store_proofs(core).await);
+    }
     let pruned = pruning::prune_batch(core, &retention, end).await?;
     // Prune everything that was just read back from the archive, or it would have to be read again.
     while pruned && !discards && pruning::prune_batch(core, &retention, end).await? {}

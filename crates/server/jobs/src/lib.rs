@@ -10,6 +10,7 @@ pub mod audit;
 pub mod backup;
 pub mod certificate_list;
 pub mod cluster_time;
+pub mod deleted_keys;
 pub mod erasure;
 pub mod expired_tokens;
 pub mod journal;

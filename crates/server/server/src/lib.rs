@@ -18,8 +18,8 @@ use std::sync::Arc;
 use anyhow::{Context as _, bail};
 use strongroom_diagnosis::{elections, events, readiness, samples};
 use strongroom_jobs::{
-    access_key_uses, audit, backup, certificate_list, cluster_time, erasure, expired_tokens,
-    journal, merge, regions, rewrite, schedule,
+    access_key_uses, audit, backup, certificate_list, cluster_time, deleted_keys, erasure,
+    expired_tokens, journal, merge, regions, rewrite, schedule,
 };
 use strongroom_net::AcceptorStats;
 pub use strongroom_node::{run_if_pkcs11_helper, version};
@@ -237,6 +237,7 @@ fn spawn_background_tasks(node: &Arc<RunningNode>, certificates: Arc<strongroom_
     node.spawn(backup::inspect_place(Arc::clone(core), Arc::clone(&node.backup_store)));
     node.spawn(backup::exposure::watch(Arc::clone(core)));
     node.spawn(erasure::run(Arc::clone(core), Arc::clone(&node.erasure_lock)));
+    node.spawn(deleted_keys::run(Arc::clone(core)));
     node.spawn(expired_tokens::run(Arc::clone(core)));
     node.spawn(journal::run(Arc::clone(core)));
     node.spawn(audit::run(Arc::clone(core)));

@@ -182,6 +182,7 @@ pub(crate) fn may_be_partly_allowed(
                 operation,
                 Operation::ListChanges
                     | Operation::ListEvents
+                    | Operation::ListDeletedKeys
                     | Operation::ListKeys
                     | Operation::ListAliases
                     | Operation::ListKeyUsers

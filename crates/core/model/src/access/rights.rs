@@ -393,7 +393,12 @@ pub fn record_denial(
     key: Option<&KeyReference>,
     refusal: &Refusal,
 ) -> Option<DecisionOutcome<()>> {
-    required_actions(operation).iter().any(|action| can_be_partly_allowed(*action)).then(|| {
+    // The tags of a deleted key decide, which are not where a repeated check would look for them.
+    let is_of_deleted_key =
+        matches!(operation, Operation::DescribeDeletedKey | Operation::GetDestructionCertificate);
+    let is_partial =
+        required_actions(operation).iter().any(|action| can_be_partly_allowed(*action));
+    (is_of_deleted_key || is_partial).then(|| {
         let event = EventDraft::by_caller(caller, operation)
             .key(key.and_then(|key| key.local_key_id(ctx.cluster)));
         DecisionReader::for_caller(ctx, caller).refuse(event, refusal.clone())

@@ -21,6 +21,7 @@ use crate::{
     decision::{ApprovalStatus, Decision, DecisionOutcome, DecisionReader, ReadOutcome, or_refuse},
     decision_context::DecisionContext,
     events::{EventDraft, facts},
+    keys::deleted::RecordChanges,
     rows::{
         BackupRuns, BackupSchedule, LastBackup, ObjectStoreAccess,
         read::{FoundRow, ReadError, ReadSet},
@@ -121,6 +122,8 @@ pub(super) fn decide_backup_schedule(
             ..BackupRuns::default()
         }
     };
+    let left = earlier.as_deref().filter(|earlier| !earlier.has_same_location(&schedule));
+    let left_location = RecordChanges::for_left_location(&mut reader, left)?;
     let request = schedule_change_request(ctx, &schedule);
     let only_keeps_more = earlier.is_some_and(|earlier| {
         let keeps_more = schedule.keep.is_none_or(|new| earlier.keep.is_some_and(|old| new >= old));
@@ -136,6 +139,7 @@ pub(super) fn decide_backup_schedule(
     }
     let mut risks = read_accepted_risks(&mut reader)?;
     let mut writer = reader.finish_reading(proof);
+    left_location.write(&mut writer);
     // The decision to run without backups must not outlive the schedule that replaces it.
     if risks.0.remove(RISK_NO_BACKUPS).is_some() {
         writer.put(RowId::singleton(), risks);
@@ -225,6 +229,7 @@ pub fn remove_backup_schedule(
     } else {
         reader.set_approval(ApprovalStatus::NotRequired);
     }
+    let left_location = RecordChanges::for_left_location(&mut reader, schedule.as_deref())?;
     let schedule = schedule.is_some();
     let mut progress = BackupProgress::read(&mut reader)?;
     progress.hold_awaits_segment = false;
@@ -235,6 +240,7 @@ pub fn remove_backup_schedule(
         ctx.cluster.history,
         false,
     );
+    left_location.write(&mut writer);
     if schedule {
         writer.delete(RowTable::BackupSchedule, RowId::singleton());
     }

@@ -18,7 +18,7 @@ use strongroom_crypto::KeyMaterial;
 pub(crate) use expiry::{ExpiredImports, prepare_expired_import_deletion};
 pub use material::{
     DeleteImportedKeyMaterial, DeletedMaterial, ImportKeyMaterial, ImportType, ImportedKey,
-    delete_imported_key_material, import_key_material,
+    delete_imported_key_material, import_key_material, parse_material_id,
 };
 pub use parameters::{GetParametersForImport, IssuedImportParameters, get_parameters_for_import};
 

@@ -22,6 +22,7 @@ use crate::{
     events::{EventDraft, facts},
     keys::{
         announcement::{admission_deadline, announce_key_deletion},
+        deleted::{RecordChanges, recording::record_key_deletion},
         dependent_rows::KeyDependentRows,
         import::{ExpiredImports, prepare_expired_import_deletion},
         rotation::NewKeyVersion,
@@ -73,6 +74,8 @@ pub(crate) struct KeyChange {
     cancelled_task: Option<RowId>,
     /// The key's next scheduled task and its row id, if the change brings a new one.
     new_task: Option<(RowId, ScheduledKeyTask)>,
+    /// What is saved for the record of the key's deletion.
+    notes: RecordChanges,
 }
 
 impl KeyChange {
@@ -83,7 +86,8 @@ impl KeyChange {
         before: &Key,
         after: Key,
     ) -> Result<Self, ReadError> {
-        Self::replacing_task(reader, before.next_scheduled_task(), after)
+        let notes = RecordChanges::for_key_change(reader, before, &after)?;
+        Ok(Self { notes, ..Self::replacing_task(reader, before.next_scheduled_task(), after)? })
     }
 
     /// Prepares writing the key `updated_key`, whose previous task was `previous_task`. That is `None`
@@ -94,7 +98,8 @@ impl KeyChange {
         updated_key: Key,
     ) -> Result<Self, ReadError> {
         let next_task = updated_key.next_scheduled_task();
-        let mut change = Self { updated_key, cancelled_task: None, new_task: None };
+        let notes = RecordChanges::default();
+        let mut change = Self { updated_key, cancelled_task: None, new_task: None, notes };
         if previous_task == next_task {
             return Ok(change);
         }
@@ -118,14 +123,15 @@ impl KeyChange {
         if let Some((row, scheduled)) = self.new_task {
             writer.put(row, scheduled);
         }
+        self.notes.write(writer);
         writer.put(RowId::key(self.updated_key.id), self.updated_key);
     }
 }
 
 /// The writes of one scheduled task, ready to be combined with others in a transaction.
 enum PreparedTask {
-    /// Deletes a key: its own rows, and the rows that depend on it.
-    Delete(Vec<(RowTable, RowId)>, KeyDependentRows),
+    /// Deletes a key: its own rows, and the rows that depend on it. Also writes its record.
+    Delete(Vec<(RowTable, RowId)>, KeyDependentRows, RecordChanges),
     /// Adds a new version to a key.
     Rotate(Box<NewKeyVersion>),
     /// Deletes expired imported material and wrapping keys.
@@ -237,7 +243,8 @@ impl PreparedTask {
     /// Adds the writes of a due task, such as a key's rotation or deletion, to the decision.
     fn write(self, writer: &mut DecisionWriter) {
         match self {
-            Self::Delete(rows, dependent_rows) => {
+            Self::Delete(rows, dependent_rows, record) => {
+                record.write(writer);
                 dependent_rows.delete(writer);
                 rows.into_iter().for_each(|(table, row)| writer.delete(table, row));
             }
@@ -274,7 +281,8 @@ fn prepare_key_deletion(
     let dependent_rows = KeyDependentRows::read(reader, key.id)?;
     let versions = facts::count(key.current_version.0.into());
     let event = EventDraft::by_cluster(Operation::DeleteKey).fact(versions);
-    Ok((PreparedTask::Delete(rows, dependent_rows), event))
+    let (record, event) = record_key_deletion(reader, key, event)?;
+    Ok((PreparedTask::Delete(rows, dependent_rows, record), event))
 }
 
 /// Prepares an automatic rotation: generates the key's next version, and sets the date of the

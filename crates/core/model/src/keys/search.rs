@@ -4,6 +4,7 @@
 //! keep an index of key summaries in memory, which shows which keys *may* match
 //! ([`KeyFilter::may_match`]). The rows themselves then decide ([`KeySearch::check`]).
 
+mod deleted;
 mod listing;
 mod matching;
 
@@ -15,6 +16,7 @@ use strongroom_crypto::{KeySpec, KeyUsage};
 use strongroom_policy::{self as policy, Action};
 
 pub use self::{
+    deleted::{DeletedKeyListing, DeletedKeySearch, DeletedKeyVerdict, describe_deleted_key},
     listing::{KeyInventory, KeyListing, ListedKey},
     matching::{KeyCandidates, KeySearch, KeyVerdict, UncheckedCause},
 };

@@ -89,6 +89,10 @@ impl<'a> RowConverter<'a> {
                 rows.extend(self.task_row(object.next_scheduled_task()));
                 Some(object.into_typed())
             }
+            TypedRow::DeletedKey(record) => {
+                rows.extend(record.rows_after_recovery());
+                None
+            }
             TypedRow::KeyImports(it) => Some(self.keys.convert_imports(id, it).into_typed()),
 
             // The credentials for this cluster end. Reports about earlier events still find their users.
@@ -144,8 +148,9 @@ impl<'a> RowConverter<'a> {
             | TypedRow::PendingChanges(_)
             | TypedRow::PendingSteps(_)
             | TypedRow::AcceptedRisks(_)
-            // The schedule follows from the converted keys, and the runs describe the old location.
+            // The schedule and the queue follow from the converted rows, and the runs describe the old location.
             | TypedRow::Scheduled(_)
+            | TypedRow::QueuedDeletion(_)
             | TypedRow::BackupRuns(_) => None,
 
             row @ (TypedRow::Material(_)
@@ -155,6 +160,9 @@ impl<'a> RowConverter<'a> {
             | TypedRow::KeyAliases(_)
             | TypedRow::DeletedAlias(_)
             | TypedRow::KeyDeletedAliases(_)
+            | TypedRow::DeletedKeyTags(_)
+            | TypedRow::DeletedKeyNotes(_)
+            | TypedRow::BackupCopies(_)
             | TypedRow::ServiceKeys(_)
             | TypedRow::KmipSecret(_)
             | TypedRow::KmipName(_)

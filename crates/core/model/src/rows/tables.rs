@@ -131,13 +131,23 @@ pub enum RowTable {
     PendingSteps = 63,
     /// The keys that deleted aliases have named; row id: HMAC of the alias name.
     DeletedAliases = 68,
+    /// Deleted keys and deleted imported materials; row id: [`crate::DeletedKeyId::row_id`].
+    DeletedKeys = 70,
+    /// The tags of deleted keys; row id: as in [`RowTable::DeletedKeys`].
+    DeletedKeyTags = 71,
+    /// Deleted keys by their stage and time; row id: see [`crate::DeletionQueue`].
+    DeletionQueue = 72,
+    /// The aliases and former regions of deleted keys; row id: as in [`RowTable::DeletedKeys`].
+    DeletedKeyNotes = 76,
+    /// Manual backups and earlier backup locations; one row: [`RowId::singleton`].
+    BackupCopies = 77,
     /// The rows of [`Self::DeletedAliases`] that go with a key; row id: [`RowId::key`].
     KeyDeletedAliases = 80,
 }
 
 impl RowTable {
     /// Every table, by ascending number.
-    pub const ALL: [Self; 56] = [
+    pub const ALL: [Self; 61] = [
         Self::Keys,
         Self::KeyMaterials,
         Self::Principals,
@@ -193,6 +203,11 @@ impl RowTable {
         Self::ExposedCredentials,
         Self::PendingSteps,
         Self::DeletedAliases,
+        Self::DeletedKeys,
+        Self::DeletedKeyTags,
+        Self::DeletionQueue,
+        Self::DeletedKeyNotes,
+        Self::BackupCopies,
         Self::KeyDeletedAliases,
     ];
 
@@ -271,6 +286,11 @@ impl RowTable {
             Self::PolicyDetails => "details of policies",
             Self::PolicyVersions => "versions of policies",
             Self::InlinePolicies => "inline policies",
+            Self::DeletedKeys => "deleted keys",
+            Self::DeletedKeyTags => "tags of deleted keys",
+            Self::DeletionQueue => "the queue of deleted keys",
+            Self::DeletedKeyNotes => "notes on deleted keys",
+            Self::BackupCopies => "copies of the state",
             Self::Journal => "the journal of changes",
             Self::Locks => "lock-outs",
             Self::AcceptedRisks => "accepted risks",

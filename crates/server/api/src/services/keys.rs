@@ -2,6 +2,7 @@
 
 pub(super) mod access;
 mod create;
+mod deleted;
 mod imports;
 mod lifecycle;
 mod list;

@@ -8,7 +8,8 @@ use std::{
 use strongroom_backup_format::{BackupEncoder, BackupFileHeader};
 use strongroom_base::{LogIndex, PlantedBug, SealEpoch, limits, planted};
 use strongroom_model::{
-    Decision, DecisionContext, ReadError, record_first_backup, record_manual_backup,
+    Decision, DecisionContext, ReadError, note_manual_backup, record_first_backup,
+    record_manual_backup,
 };
 use strongroom_node::{
     commit::{errors, internal_transactions},
@@ -32,6 +33,9 @@ const BUFFERED_CHUNKS: usize = 4;
 /// How long a node tries to catch up before its state is backed up, unless a leader keeps sending to it.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Delay between attempts to note a manual backup.
+const NOTE_RETRY_DELAY: Duration = Duration::from_secs(1);
+
 /// Sends the chunks of a new backup, or an error, to the response stream of `CreateBackup`.
 type BackupChunkSender = mpsc::Sender<Result<CreateBackupResponse, Status>>;
 
@@ -45,7 +49,8 @@ pub struct BackupRequirements {
     pub signed: bool,
 }
 
-/// Streams a new backup until it is complete or the stream is dropped. Holds `permit` meanwhile.
+/// Streams a new backup until it is complete or the stream is dropped. A manual backup has a `permit`,
+/// which is held meanwhile.
 pub fn create_backup(
     core: Arc<NodeCore>,
     permit: Option<OwnedSemaphorePermit>,
@@ -53,9 +58,13 @@ pub fn create_backup(
 ) -> ReceiverStream<Result<CreateBackupResponse, Status>> {
     let (chunks, stream) = mpsc::channel(BUFFERED_CHUNKS);
     tokio::spawn(async move {
+        let is_manual = permit.is_some();
         let _permit = permit;
         let written = match take_snapshot(&core, requirements.complete).await {
             Ok((snapshot, erased)) => {
+                if is_manual {
+                    count_manual_backup(&core, erased.deleted_through, requirements.complete).await;
+                }
                 let (core, chunks) = (Arc::clone(&core), chunks.clone());
                 // `write` blocks on the disk and on the stream's reader.
                 let written = tokio::task::spawn_blocking(move || {
@@ -78,6 +87,29 @@ pub fn create_backup(
         }
     });
     ReceiverStream::new(stream)
+}
+
+/// Notes a manual backup for the certificates of destruction, before its first byte leaves. A node that
+/// is sealed or has no majority sends the backup anyway, and notes it as soon as it can.
+async fn count_manual_backup(core: &Arc<NodeCore>, erased_through: LogIndex, has_majority: bool) {
+    async fn try_to_note(core: &NodeCore, erased_through: LogIndex) -> bool {
+        commit_backup_confirmation(core, |ctx| note_manual_backup(ctx, erased_through))
+            .await
+            .is_ok()
+    }
+    if has_majority && try_to_note(core, erased_through).await {
+        return;
+    }
+    let core = Arc::downgrade(core);
+    tokio::spawn(async move {
+        loop {
+            tokio::time::sleep(NOTE_RETRY_DELAY).await;
+            let Some(core) = core.upgrade() else { return };
+            if try_to_note(&core, erased_through).await {
+                return;
+            }
+        }
+    });
 }
 
 /// Records that a client has stored a backup. Its key material then counts as backed up, and the

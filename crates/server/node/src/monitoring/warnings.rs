@@ -85,6 +85,10 @@ kinds! {
     ClockLeap = "clock_leap",
     /// An upgrade is halted, or a step of its migration fails.
     ClusterVersion = "cluster_version",
+    /// The proofs for certificates of destruction are not stored, or old records are not dropped.
+    DeletedKeys = "deleted_keys",
+    /// The cluster has more records of deleted keys than its limit, and may drop none of them.
+    DeletedKeysLimit = "deleted_keys_limit",
     /// The audit log will fill the disk.
     DiskFilling = "disk_filling",
     /// The free disk space can't be measured.

@@ -1,12 +1,16 @@
 //! Deletes expired imported key material, and expired wrapping keys that were never used.
 
 use strongroom_audit::Operation;
-use strongroom_base::KeyVersion;
+use strongroom_base::{KeyVersion, UnixMillis};
 
 use super::ImportChange;
 use crate::{
     decision::{DecisionReader, DecisionWriter},
     events::{EventDraft, facts},
+    keys::deleted::{
+        RecordChanges, materials_of,
+        recording::{materials_per_transaction, record_material_deletions},
+    },
     rows::{
         ImportParameters, Key, KeyImports, ScheduledKeyTask,
         read::ReadError,
@@ -20,6 +24,8 @@ pub(crate) struct ExpiredImports {
     deleted_rows: Vec<(RowTable, RowId)>,
     /// The key's list of imports and its state once the expired items are gone.
     change: ImportChange,
+    /// The records of the deleted materials.
+    records: RecordChanges,
 }
 
 impl ExpiredImports {
@@ -28,6 +34,7 @@ impl ExpiredImports {
     pub(crate) fn write(self, writer: &mut DecisionWriter) {
         self.deleted_rows.into_iter().for_each(|(table, row)| writer.delete(table, row));
         self.change.write(writer);
+        self.records.write(writer);
     }
 }
 
@@ -47,17 +54,23 @@ pub(crate) fn prepare_expired_import_deletion(
         reader.must_find::<ImportParameters>(pending_import.row)?;
         deleted_rows.push((RowTable::ImportParameters, pending_import.row));
     }
-    let mut last = None;
     // A key restore may have added the same material with a different expiry.
-    let expired =
-        imports.materials.iter().filter(|it| it.valid_to.is_some_and(|end| end <= scheduled.due));
-    let expired: Vec<_> = expired.map(|material| material.id).collect();
+    let is_over = |valid_to: Option<UnixMillis>| valid_to.is_some_and(|end| end <= scheduled.due);
+    let own = imports.materials.iter().filter(|material| is_over(material.valid_to));
+    let added = key.restored_versions().iter().filter(|added| is_over(added.valid_to));
+    let mut expired: Vec<_> =
+        own.map(|material| material.id).chain(added.map(|added| added.material)).collect();
+    // The task stays due while expired material is left, so the next transaction deletes the rest.
+    expired.truncate(materials_per_transaction(reader, key.id)?);
+    let mut gone = materials_of(key, &imports);
+
+    let mut last = None;
     let versions = (1..imports.next_version().0).map(KeyVersion);
     // Go from the newest version down, because material that awaited a rotation is removed from the
     // list.
     for version in versions.rev() {
-        let end = imports.material(version).and_then(|material| material.valid_to);
-        if end.is_some_and(|end| end <= scheduled.due) {
+        let material = imports.material(version);
+        if material.is_some_and(|own| is_over(own.valid_to) && expired.contains(&own.id)) {
             deleted_rows.push(super::material::remove_imported_material(
                 reader,
                 key,
@@ -67,8 +80,13 @@ pub(crate) fn prepare_expired_import_deletion(
             last = Some(version);
         }
     }
+    // Material that has expired only as a restored version is still there under its own number.
+    gone.retain(|(material, _)| {
+        expired.contains(material)
+            && !imports.materials.iter().any(|own| own.imported && own.id == *material)
+    });
     let change = ImportChange::prepare_with_removals(reader, key, imports, |added| {
-        expired.contains(&added.material) || added.valid_to.is_some_and(|end| end <= scheduled.due)
+        expired.contains(&added.material)
     })?;
     let last = last.or(change.removed.first().map(|(added, _)| added.version));
     let count = facts::count(
@@ -80,5 +98,6 @@ pub(crate) fn prepare_expired_import_deletion(
         }
         None => EventDraft::by_cluster(Operation::DeleteExpiredImportParameters),
     };
-    Ok((ExpiredImports { deleted_rows, change }, event.fact(count)))
+    let (records, event) = record_material_deletions(reader, key, &gone, event.fact(count))?;
+    Ok((ExpiredImports { deleted_rows, change, records }, event))
 }

@@ -16,6 +16,7 @@ use crate::{
     errors::{FieldProblem, QuotaKind, Refusal},
     events::{EventDraft, facts},
     hold,
+    keys::deleted::recording::record_material_deletions,
     references::KeyReference,
     rows::{
         ImportParameters, ImportedMaterial, Key, KeyImports,
@@ -196,7 +197,7 @@ impl ImportKeyMaterial {
 }
 
 /// Parses a request's key material id. An empty string means none.
-fn parse_material_id(text: &str) -> Result<Option<MaterialId>, Refusal> {
+pub fn parse_material_id(text: &str) -> Result<Option<MaterialId>, Refusal> {
     if text.is_empty() {
         return Ok(None);
     }
@@ -458,7 +459,11 @@ pub fn delete_imported_key_material(
     if let Err(refusal) = require_approval(&mut reader, caller, request)? {
         return Ok(reader.refuse(event, refusal));
     }
+    let materials = material.map(|material| (material, version));
+    let (record, event) =
+        record_material_deletions(&mut reader, &key, materials.as_slice(), event)?;
     let mut writer = reader.finish_reading(proof);
+    record.write(&mut writer);
     if let Some((table, row)) = row {
         writer.delete(table, row);
     }

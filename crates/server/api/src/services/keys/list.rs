@@ -95,7 +95,7 @@ impl KeysService {
 }
 
 /// Validates the filter of a `ListKeys` request.
-fn parse_key_filter(requested_filter: v1::KeyFilter) -> Result<KeyFilter, HandlerError> {
+pub(super) fn parse_key_filter(requested_filter: v1::KeyFilter) -> Result<KeyFilter, HandlerError> {
     // Limit the number of values, because each is compared with every key.
     for (field, given, all) in [
         ("filter.key_states", requested_filter.key_states.len(), model::KeyState::ALL.len()),

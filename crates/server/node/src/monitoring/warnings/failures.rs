@@ -102,6 +102,20 @@ pub(super) const FAILURES: &[(Kind, u64, &str, &str)] = &[
         COMMIT_FAILURE_ADVICE,
     ),
     (
+        Kind::DeletedKeys,
+        QUICK_RETRY_SECONDS,
+        "it can't prepare certificates of destruction, or drop old records of deleted keys",
+        COMMIT_FAILURE_ADVICE,
+    ),
+    (
+        Kind::DeletedKeysLimit,
+        // The records are counted once an hour.
+        3700,
+        "more than 100,000 deleted keys wait for their destruction or were destroyed within 30 days, so \
+         the older ones are forgotten",
+        "fetch certificates within 30 days; `strongroom key list --deleted` shows the keys that wait",
+    ),
+    (
         Kind::Erasure,
         900,
         "it can't erase deleted key material from its files",
