@@ -78,7 +78,7 @@ pub(crate) enum AuditCommand {
     Checkpoint(proofs::CheckpointArgs),
     /// Print a receipt: the proof that an event is in the log
     Proof(proofs::ProofArgs),
-    /// Verify a receipt, checkpoints or an archive offline
+    /// Verify a receipt, a certificate of destruction, checkpoints or an archive offline
     Verify(proofs::VerifyArgs),
     /// Keep checking that the log is append-only; run this outside the cluster
     Watch(watch::WatchArgs),

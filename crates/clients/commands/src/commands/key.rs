@@ -1,6 +1,7 @@
 //! `strongroom key`: creates, inspects and manages keys.
 
 mod access;
+mod deleted;
 mod import;
 mod lifecycle;
 mod list;
@@ -51,7 +52,7 @@ Examples:
     Create(CreateArgs),
     /// List keys, or find them by a part of their alias, description, tags or id
     List(list::ListArgs),
-    /// Show the metadata, aliases and tags of a key
+    /// Show the metadata, aliases and tags of a key, or when a deleted key is destroyed
     #[command(alias = "describe")]
     Show {
         /// Key id, alias, or ARN
@@ -106,6 +107,8 @@ Example:
         /// Key id, alias, or ARN
         key_id: String,
     },
+    /// Print the proof that a deleted key is gone from all members and from the backup location
+    DestructionCertificate(deleted::CertificateArgs),
     /// Restore keys or KMIP objects from a backup; share holders must approve
     Restore(Box<super::backup::key_restore::RestoreArgs>),
     #[command(flatten)]
@@ -166,6 +169,7 @@ impl KeyCommand {
             | Self::Policy(Policy::Put { key_id, .. }) => (key_id, true),
             Self::Enable { key_id }
             | Self::UpdateDescription { key_id, .. }
+            | Self::DestructionCertificate(deleted::CertificateArgs { key_id, .. })
             | Self::RecordDigests { key_id, .. }
             | Self::Policy(Policy::Show { key_id })
             | Self::Tag(
@@ -210,16 +214,9 @@ pub(crate) async fn run(mut command: KeyCommand, session: CommandSession) -> any
         KeyCommand::Disallow(args) => access::disallow_key_access(args, &session).await?,
         KeyCommand::Users(args) => return users::run(args, &session).await,
         KeyCommand::List(args) => list::run(args, &session).await?,
-        KeyCommand::Show { key_id } => {
-            let call = client.describe_key(DescribeKeyRequest { key_id });
-            let response = with_spinner(*output, "asking for the key", call).await?;
-            let key = response.key_metadata.context("the server sent no key")?;
-            let names = KeyAliasesAndTags::fetch(client, &key.key_id);
-            print_key_details(
-                *output,
-                &key,
-                &with_spinner(*output, "asking for its names", names).await?,
-            )?;
+        KeyCommand::Show { key_id } => show_key(key_id, &session).await?,
+        KeyCommand::DestructionCertificate(args) => {
+            deleted::print_certificate(args, &session).await?;
         }
         KeyCommand::PublicKey(args) => export_public_key(args, &session).await?,
         KeyCommand::Service { name } => {
@@ -231,6 +228,7 @@ pub(crate) async fn run(mut command: KeyCommand, session: CommandSession) -> any
                 *output,
                 &key,
                 &with_spinner(*output, "asking for its names", names).await?,
+                &[],
             )?;
         }
         KeyCommand::UpdateDescription { key_id, description } => {
@@ -267,6 +265,28 @@ pub(crate) async fn run(mut command: KeyCommand, session: CommandSession) -> any
         KeyCommand::Regions(command) => regions::run(command, &session).await?,
     }
     Ok(EXIT_SUCCESS)
+}
+
+/// Runs `key show`: prints a key with its deleted materials, or what is known of a deleted key.
+async fn show_key(key_id: String, session: &CommandSession) -> anyhow::Result<()> {
+    let CommandSession { client, output, .. } = session;
+    // Ask for deletions first. To a caller whose rights depend on tags, `DescribeKey` denies a key
+    // that is gone, and people's alerts watch for denials.
+    let fetch = deleted::fetch_deletions(session, &key_id);
+    let mut deletions = with_spinner(*output, "asking for the key", fetch).await?;
+    if let Some(key) = deletions.iter().find(|deletion| deletion.key_material_id.is_empty()) {
+        return deleted::print_deleted_key(*output, key, &deletions);
+    }
+    let call = client.describe_key(DescribeKeyRequest { key_id: key_id.clone() });
+    let response = with_spinner(*output, "asking for the key", call).await?;
+    let key = response.key_metadata.context("the server sent no key")?;
+    if strongroom_admin_workflows::names::is_alias(&key_id) && key.origin == "EXTERNAL" {
+        let fetch = deleted::fetch_deletions(session, &key.key_id);
+        deletions = with_spinner(*output, "asking for its deleted material", fetch).await?;
+    }
+    let names = KeyAliasesAndTags::fetch(client, &key.key_id);
+    let names = with_spinner(*output, "asking for its names", names).await?;
+    print_key_details(*output, &key, &names, &deletions)
 }
 
 /// Runs `key create`: creates a key with its tags, policy and alias, and prints the key.
@@ -325,7 +345,7 @@ async fn create_key(mut args: CreateArgs, session: &CommandSession) -> anyhow::R
         names.aliases = listed.filter(|it| !it.is_empty()).unwrap_or_else(|| vec![entry]);
     }
     // Check the policy last, because it may refer to the alias that was just created.
-    let shown = async { print_key_details(*output, &key, &names) };
+    let shown = async { print_key_details(*output, &key, &names, &[]) };
     super::policy::with_unmatched_notes(
         session,
         strongroom_policy::PolicyKind::Key,
@@ -435,6 +455,7 @@ fn print_key_details(
     output: Output,
     key: &proto::KeyMetadata,
     names: &KeyAliasesAndTags,
+    deletions: &[proto::KeyDeletion],
 ) -> anyhow::Result<()> {
     /// The JSON output of `strongroom key show` and `key create`: a key's metadata, aliases and
     /// tags.
@@ -443,12 +464,15 @@ fn print_key_details(
         key_metadata: views::KeyMetadataView<'a>,
         aliases: Vec<views::AliasListEntryView<'a>>,
         tags: Vec<views::KeyTagView<'a>>,
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        deletions: Vec<deleted::DeletionView<'a>>,
     }
     if output.is_json() {
         return output.json(&KeyDetailsView {
             key_metadata: key.into(),
             aliases: names.aliases.iter().map(Into::into).collect(),
             tags: names.tags.iter().map(Into::into).collect(),
+            deletions: deletions.iter().map(Into::into).collect(),
         });
     }
     let plain = |text: &str| output.cell(text, CellTone::Plain);
@@ -456,6 +480,7 @@ fn print_key_details(
         output.cell(names::key_state_name(key.key_state), names::key_state_tone(key.key_state));
     let mut lines = names.table_rows();
     lines.extend(key.restoration.iter().flat_map(key_restoration_rows));
+    lines.extend(deleted::deletion_rows(deletions));
     lines.extend(key.records_digests.then(|| ("digests", "recorded".to_owned())));
     if key.min_decryption_version != 0 {
         lines.push(("retired", format!("versions before {}", key.min_decryption_version)));

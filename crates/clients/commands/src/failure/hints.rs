@@ -123,8 +123,12 @@ fn hint_for_key_error(error: &Error) -> Option<&'static str> {
     let field = error_metadata_value(error, "field");
     Some(match Reason::of(error.reason()) {
         Reason::KeyNotFound | Reason::AliasNotFound => {
-            "`strongroom key list` shows the keys and their aliases"
+            "`strongroom key list` shows the keys and their aliases, and with --deleted the deleted ones"
         }
+        Reason::NotDestroyedYet => {
+            "ask again later, or let an administrator run `strongroom backup purge KEY-ID`"
+        }
+        Reason::NoCertificate => "`strongroom key show KEY-ID` lists what was deleted",
         Reason::KeyDisabled => "an administrator enables it with `strongroom key enable KEY`",
         Reason::KeyStateInvalid
             if error_metadata_value(error, "key_state") == Some("PendingDeletion") =>

@@ -27,9 +27,9 @@ use crate::{
     },
     decision::{ReadOutcome, or_return},
     decision_context::DecisionContext,
-    keys::search::{KeyFilter, permitted_key_filter},
+    keys::search::{KeyFilter, describe_deleted_key, permitted_key_filter},
     references::KeyReference,
-    rows::read::ReadError,
+    rows::{DeletedKeyId, read::ReadError},
 };
 
 /// Returns whether the read-only `operation` would be denied.
@@ -89,7 +89,13 @@ fn try_read(
             )
         }
         Op::ListEffectiveAccess => Reviewer::admit(ctx, caller)?.map(drop),
-        Op::ListKeys => permitted_key_filter(ctx, caller, &KeyFilter::default())?.map(drop),
+        Op::DescribeDeletedKey | Op::GetDestructionCertificate if let Some(key) = key => {
+            let id = key.local_key_id(ctx.cluster).map(|key| DeletedKeyId::new(key, None));
+            describe_deleted_key(ctx, caller, operation, key, id.as_slice())?.map(drop)
+        }
+        Op::ListDeletedKeys | Op::ListKeys => {
+            permitted_key_filter(ctx, caller, &KeyFilter::default())?.map(drop)
+        }
         Op::ListAliases
         | Op::ListGroups
         | Op::ListIdentityProviders

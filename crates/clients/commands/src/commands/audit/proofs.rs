@@ -8,11 +8,11 @@ use std::{
 
 use anyhow::{Context as _, bail, ensure};
 use clap::{ArgGroup, Args};
-use data_encoding::BASE64;
+use data_encoding::{BASE64, HEXLOWER};
 use serde_json::json;
 use strongroom_audit::{
-    AuditLeaf, AuditReceipt, Checkpoint, Hash, VerifierKey, segment::ArchivedRecord,
-    verify_consistency,
+    AuditLeaf, AuditReceipt, Checkpoint, DestructionCertificate, Hash, VerifierKey,
+    segment::ArchivedRecord, verify_consistency,
 };
 use strongroom_base::UnixMillis;
 use strongroom_client::proto::{
@@ -66,7 +66,7 @@ pub(crate) struct VerifyArgs {
     /// File with the public key from `strongroom audit key`
     #[arg(long, value_name = "FILE")]
     public_key: PathBuf,
-    /// A receipt, a checkpoint, or an archive: a directory or s3://BUCKET/PREFIX
+    /// A receipt, a certificate of destruction, a checkpoint, or an archive: a directory or s3://BUCKET/PREFIX
     #[arg(value_name = "WHAT")]
     what: OsString,
     /// A later checkpoint, from `strongroom audit checkpoint --since WHAT`
@@ -249,7 +249,27 @@ pub(crate) async fn verify(
 /// The result of a successful `audit verify`: JSON for scripts, and text for people.
 type VerificationOutput = (serde_json::Value, String);
 
-/// Verifies a receipt or a checkpoint. With `later`, also verifies that the later checkpoint
+/// Describes a verified certificate of destruction.
+fn certificate_output(certificate: &DestructionCertificate) -> VerificationOutput {
+    let json = json!({
+        "key_id": certificate.key.to_string(),
+        "key_version": certificate.material.map(|(version, _)| version.0),
+        "key_material_id_prefix": certificate.material.map(|(_, id)| HEXLOWER.encode(&id)),
+        "deleted_ms": certificate.deletion.committed_at.0,
+        "destroyed_ms": certificate.destruction.committed_at.0,
+        "checked_location": certificate.checked_location,
+        "unchecked_copies": {
+            "manual_backups": certificate.manual_backups,
+            "earlier_locations": certificate.earlier_locations,
+            "other_regions": certificate.other_regions,
+            "uncounted_copies": certificate.has_uncounted_copies,
+        },
+    });
+    let statement = certificate.statement();
+    (json, format!("The certificate is valid. Its receipts prove:\n\n{}", statement.trim_end()))
+}
+
+/// Verifies a certificate, a receipt or a checkpoint. With `later`, also verifies that the later checkpoint
 /// extends the first.
 fn verify_files(
     key: &VerifierKey,
@@ -258,6 +278,11 @@ fn verify_files(
 ) -> anyhow::Result<VerificationOutput> {
     let (first, refused) =
         (read_normalised_text(path)?, |path: &Path| format!("{} is not accepted", path.display()));
+    if DestructionCertificate::has_title(&first) {
+        ensure!(later.is_none(), "give one certificate at a time");
+        let certificate = DestructionCertificate::parse_verified(&first, key);
+        return Ok(certificate_output(&certificate.with_context(|| refused(path))?));
+    }
     if AuditReceipt::has_receipt_header(&first) && later.is_none() {
         let (receipt, tree) =
             AuditReceipt::parse_verified(&first, key).with_context(|| refused(path))?;

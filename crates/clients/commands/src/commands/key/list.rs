@@ -57,6 +57,9 @@ pub(crate) struct ListArgs {
     /// Also show age, description, spec, origin, rotation, last use and tags
     #[arg(long)]
     long: bool,
+    /// List all deleted keys and deleted imported materials instead, and when they are destroyed
+    #[arg(long, conflicts_with_all = ["long", "limit", "marker"])]
+    deleted: bool,
     #[command(flatten)]
     csv: CsvArg,
     /// List only keys that match. May be repeated
@@ -87,6 +90,9 @@ pub(super) async fn run(args: ListArgs, session: &CommandSession) -> anyhow::Res
     let CommandSession { client, output, .. } = session;
     let filter =
         key_search::build_filter(args.filter, &args.words).map_err(|text| anyhow!(text))?;
+    if args.deleted {
+        return super::deleted::list(filter, args.csv, session).await;
+    }
     let is_inventory = args.long || args.csv.csv || key_search::has_span(&filter);
     let lists_all = args.all || args.csv.csv;
     let column_count = match (is_inventory, args.words.is_empty()) {
