@@ -156,6 +156,21 @@ pub enum Refusal {
         "a user with this name was deleted: to create a new one, give --reuse-name, or run `strongroom user create` first"
     )]
     NameNotReused,
+    /// A token request would create a user with the name of a role, which is probably a mistake.
+    #[error(
+        "a role has this name, and roles have no tokens: for a user beside it, run `strongroom user create` first"
+    )]
+    NameOfRole,
+    /// No user has this name, but a role has.
+    #[error("the principal does not exist: a role has this name, so write role/NAME")]
+    PrincipalIsRole,
+    /// A name in a search of the audit log or the journal belongs to nothing.
+    #[error("{message}")]
+    SearchedNameNotFound {
+        /// The reason for the kind of thing that is missing.
+        reason: strongroom_operations::Reason,
+        message: Box<str>,
+    },
     /// The request would give credentials to a user who is locked out.
     #[error("the user is locked out, and gets no credentials until `strongroom user unlock`")]
     LockedOut,

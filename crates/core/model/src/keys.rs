@@ -35,7 +35,6 @@ pub use description::{KeyDescription, update_key_description};
 pub use enabling::{disable_key, enable_key};
 pub(crate) use lookup::key_for_management;
 use lookup::require_customer_managed;
-pub use lookup::resolve_key;
 pub use views::{
     KeyView, MultiRegionView, PublicKeyView, describe_key, get_public_key, key_for_last_usage,
 };

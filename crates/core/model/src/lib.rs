@@ -27,6 +27,7 @@ pub mod recovery;
 mod references;
 mod review;
 mod rows;
+pub mod search_names;
 mod transaction;
 
 pub use crate::access::tags::{TagChange, TagKeys, Tags};
@@ -258,7 +259,7 @@ pub use keys::usage::{
 pub use keys::{
     ConfigureKey, CreateKey, KeyDescription, KeyView, MultiRegionView, PublicKeyView,
     configure_key, create_key, describe_key, disable_key, enable_key, get_public_key,
-    key_for_last_usage, resolve_key, update_key_description,
+    key_for_last_usage, update_key_description,
 };
 pub use rows::read::{
     DecryptedRow, FoundRow, ObservedRowVersion, ReadError, ReadSet, RowInconsistency, RowSource,

@@ -10,6 +10,7 @@ use strongroom_policy::{self as policy, Action};
 
 use super::AuthenticatedCaller;
 use crate::{
+    DeletedKeyId, DeletedKeyView,
     access::{
         entities::IamEntity,
         iam::permit_iam,
@@ -181,7 +182,13 @@ impl KeyReadScope {
             let target = key_without_policy
                 .as_ref()
                 .map_or(AccessTarget::Missing(&deleted), AccessTarget::Key);
-            if permit(reader, caller, access_request, target)?.is_ok() {
+            // The aliases and tags that a deleted key had still decide.
+            let is_permitted = match DeletedKeyView::read(reader.ctx, DeletedKeyId::new(id, None))?
+            {
+                Some(record) => record.permit(reader.ctx, caller, access_request)?.is_ok(),
+                None => permit(reader, caller, access_request, target)?.is_ok(),
+            };
+            if is_permitted {
                 return Ok(crate::access::held_back::require_iam_released(reader, caller)?
                     .map(|()| Self::Only(id)));
             }

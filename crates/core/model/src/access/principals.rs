@@ -185,8 +185,17 @@ pub fn resolve_principals(
     };
     let mut ids = BTreeSet::new();
     while let Some(holder) = next {
-        if !matches!(reference, PrincipalReference::Arn(arn) if **arn != ctx.cluster.principal_arn(&holder))
-        {
+        let is_meant = match reference {
+            // The ARNs of sessions, and those in CloudTrail's records, have no path.
+            PrincipalReference::Arn(arn) => {
+                let without_path = format!("{}/{}", holder.kind.name(), holder.name);
+                **arn == ctx.cluster.principal_arn(&holder)
+                    || **arn == ctx.cluster.identity_arn(&without_path)
+                    || arn.contains(":assumed-role/")
+            }
+            _ => true,
+        };
+        if is_meant {
             ids.insert(holder.id);
         }
         next = find_predecessor(ctx, &holder)?;

@@ -24,8 +24,8 @@ use crate::{
 /// file that pruned the principal.
 pub(crate) const PRUNED_BY_TAG: &str = "pruned_by";
 
-/// Turns `PrincipalNotFound` into `PrincipalGone` if the name belonged to a deleted principal.
-/// Commands that create missing principals rely on this distinction.
+/// Turns `PrincipalNotFound` into `PrincipalGone` if the name belonged to a deleted principal, or
+/// into `PrincipalIsRole`. Commands that create missing principals rely on this distinction.
 pub(crate) fn report_if_deleted<T>(
     reader: &mut DecisionReader<'_>,
     reference: &PrincipalReference,
@@ -33,6 +33,12 @@ pub(crate) fn report_if_deleted<T>(
 ) -> ReadOutcome<T> {
     if !matches!(found, Err(Refusal::PrincipalNotFound)) {
         return Ok(found);
+    }
+    if let PrincipalReference::Name(name) = reference
+        && is_name_of_role(reader, name)?
+        && reader.principal_by_name(PrincipalKind::User, name)?.is_none()
+    {
+        return Ok(Err(Refusal::PrincipalIsRole));
     }
     let holder = match reference {
         PrincipalReference::Name(name) => reader.principal_by_name(PrincipalKind::User, name)?,
@@ -45,6 +51,14 @@ pub(crate) fn report_if_deleted<T>(
         }),
         None => found,
     })
+}
+
+/// Returns whether a role that is not deleted has this name.
+pub(crate) fn is_name_of_role(
+    reader: &mut DecisionReader<'_>,
+    name: &PrincipalName,
+) -> Result<bool, ReadError> {
+    Ok(reader.principal_by_name(PrincipalKind::Role, name)?.is_some_and(|role| !role.deleted))
 }
 
 /// Returns the current name generation, to store with a new policy or grant. It is 0 until a name

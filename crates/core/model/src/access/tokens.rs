@@ -195,6 +195,13 @@ impl TokenRecipient {
         if new.principal.predecessor.is_some() && !request.reuses_name {
             return Ok(Err(Refusal::NameNotReused));
         }
+        // Events print a role's name like a user's, so people give it where they mean the role.
+        if new.principal.predecessor.is_none()
+            && reader.ctx.cluster.is_migrated()
+            && super::reused_names::is_name_of_role(reader, name)?
+        {
+            return Ok(Err(Refusal::NameOfRole));
+        }
         Ok(Ok((Self::New(Box::new(new)), proof)))
     }
 }

@@ -52,8 +52,13 @@ impl Refusal {
             Self::InvalidCiphertext => Reason::InvalidCiphertext,
             Self::IncorrectKey => Reason::IncorrectKey,
             Self::IdempotencyMismatch => Reason::IdempotencyMismatch,
-            Self::PrincipalNotFound | Self::PrincipalGone { .. } => Reason::PrincipalNotFound,
-            Self::PrincipalExists | Self::NameNotReused => Reason::PrincipalExists,
+            Self::PrincipalNotFound | Self::PrincipalGone { .. } | Self::PrincipalIsRole => {
+                Reason::PrincipalNotFound
+            }
+            Self::SearchedNameNotFound { reason, .. } => *reason,
+            Self::PrincipalExists | Self::NameNotReused | Self::NameOfRole => {
+                Reason::PrincipalExists
+            }
             Self::PrincipalInUse | Self::PrincipalHasObjects => Reason::PrincipalInUse,
             Self::Kmip(failure) => kmip_reason_and_class(failure.cause).0,
             Self::AccessKeyNotFound => Reason::AccessKeyNotFound,
@@ -121,6 +126,8 @@ impl Refusal {
             Self::KeyNotFound
             | Self::ForeignArn { .. }
             | Self::PrincipalNotFound
+            | Self::PrincipalIsRole
+            | Self::SearchedNameNotFound { .. }
             | Self::SuspectNotFound { .. }
             | Self::PrincipalGone { .. }
             | Self::TokenNotFound
@@ -147,6 +154,7 @@ impl Refusal {
             | Self::IdentityProviderExists
             | Self::PrincipalExists
             | Self::NameNotReused
+            | Self::NameOfRole
             | Self::BoundaryExists
             | Self::ReplicaExists
             | Self::FeedExists
@@ -244,6 +252,7 @@ impl Refusal {
                 vec![("role", role.name().to_owned()), ("detached", detached.to_string())]
             }
             Self::SuspectNotFound { position } => vec![("suspect", position.to_string())],
+            Self::PrincipalIsRole => vec![("is_role", true.to_string())],
             Self::NameNotReused => vec![("deleted", true.to_string())],
             Self::PrincipalGone { pruned_by } => {
                 let owner = pruned_by.iter().map(|owner| ("pruned_by", owner.to_string()));

@@ -16,9 +16,8 @@ use super::{
 };
 use crate::{
     AuthenticatedCaller, DecisionContext, DesiredMemberList, FEEDS_MAX, FieldProblem, FoundRow,
-    KeyReadScope, KeyReference, LockOutSuspect, PresentedCredentials, Principal,
-    PrincipalReference, ReadError, ReadOutcome, ReadSet, Refusal, RowId, RowTable, TokenById,
-    TypedRow,
+    KeyReadScope, ListRows, PresentedCredentials, Principal, PrincipalReference, ReadError,
+    ReadOutcome, ReadSet, Refusal, RowId, RowTable, TokenById, TypedRow,
     access::{
         identity_providers::provider_subject_id,
         policies::versions::version_rows,
@@ -28,6 +27,10 @@ use crate::{
     decision::{DecisionReader, or_return},
     keys::key_policies::default_key_policy_text,
     resolve_principals,
+    search_names::{
+        CallerDetail, CallerName, KeyName, KeySelection, SearchedKeys, is_known_credential,
+        is_known_object,
+    },
 };
 
 /// Selects the journal entries that a caller wants to read.
@@ -39,7 +42,7 @@ pub struct ChangeFilter {
     /// session name.
     pub by: Option<String>,
     /// Selects entries about this key.
-    pub key: Option<KeyReference>,
+    pub key: Option<KeyName>,
     /// Selects entries about this object, such as `user/ann`.
     pub object: Option<String>,
 }
@@ -80,8 +83,10 @@ pub struct JournalReader<'a> {
     filter: ChangeFilter,
     /// The users, roles or subjects that `filter.by` names.
     authors: BTreeSet<PrincipalId>,
-    /// The session name in `filter.by`, if it names a session of a role.
-    session: Option<String>,
+    /// What else `filter.by` says about the author, such as the name of its session.
+    author_detail: Option<CallerDetail>,
+    /// The names in the filter of which the state knows nothing.
+    unconfirmed_names: Vec<String>,
     /// The authors' tags, if all authors are persons. They allow filtering by row id alone.
     tags: Option<BTreeSet<PersonTag>>,
     /// The stored names of the requested objects, each with its Bloom filter bits. `None` selects
@@ -102,7 +107,8 @@ impl<'a> JournalReader<'a> {
             ctx,
             filter: ChangeFilter::default(),
             authors: BTreeSet::new(),
-            session: None,
+            author_detail: None,
+            unconfirmed_names: Vec::new(),
             tags: None,
             objects: None,
             scope: KeyReadScope::All,
@@ -116,10 +122,12 @@ impl<'a> JournalReader<'a> {
         ctx: &'a DecisionContext<'a>,
         caller: &AuthenticatedCaller,
         filter: &ChangeFilter,
+        list_rows: ListRows<'_>,
     ) -> ReadOutcome<Self> {
-        let scope = KeyReadScope::new(ctx, caller, Operation::ListChanges, filter.key.as_ref())?;
-        let mut reader =
-            Self { scope: or_return!(scope), filter: filter.clone(), ..Self::unrestricted(ctx) };
+        let selection = KeySelection { names: filter.key.iter().cloned().collect(), tag: None };
+        let (scope, keys) =
+            or_return!(selection.resolve(ctx, caller, Operation::ListChanges, list_rows)?);
+        let mut reader = Self { scope, filter: filter.clone(), ..Self::unrestricted(ctx) };
         // A policy written before the journal existed could hide this information only by denying
         // the audit events, so that denial applies here too.
         if reader.scope == KeyReadScope::All {
@@ -132,50 +140,75 @@ impl<'a> JournalReader<'a> {
                 AccessTarget::Account
             )?);
         }
+        let objects = or_return!(reader.named_objects(&keys)?);
         let with_bits = |object: String| (object.clone(), object_bits(ctx.index, &object));
-        reader.objects =
-            or_return!(reader.named_objects()?).map(|all| all.into_iter().map(with_bits).collect());
-
-        let mut are_persons = true;
-        let session =
-            filter.by.as_deref().and_then(strongroom_base::fields::split_role_and_session);
-        reader.session = session.map(|(_, name)| name.to_owned());
-        let by = session.map(|(role, _)| format!("role/{role}")).or(filter.by.clone());
-        match by.map(|by| LockOutSuspect::parse_name("principal", &by)) {
-            Some(Ok(LockOutSuspect::Subject(provider, subject))) => {
-                reader.authors = [provider_subject_id(&provider, &subject)].into()
-            }
-            Some(Ok(LockOutSuspect::User(name))) => {
-                are_persons = matches!(name, PrincipalReference::Name(_));
-                reader.authors = resolve_principals(ctx, &name)?;
-            }
-            _ => {}
+        reader.objects = objects.map(|all| all.into_iter().map(with_bits).collect());
+        reader.unconfirmed_names.extend(keys.unconfirmed.iter().map(ToString::to_string));
+        if let Some(object) = &filter.object
+            && !is_known_object(ctx, object)?
+        {
+            reader.unconfirmed_names.push(object.clone());
         }
-        if are_persons && !reader.authors.is_empty() {
-            reader.tags = Some(
-                reader
-                    .authors
-                    .iter()
-                    .map(|id| PersonTag::for_person(ctx.index, Some(*id)))
-                    .collect(),
-            );
+        if let Some(by) = &filter.by {
+            or_return!(reader.select_authors(caller, by)?);
         }
         Ok(Ok(reader))
     }
 
-    /// Resolves the filter's key or object to the names under which the journal stores it. `None`
+    /// Returns the names in the filter of which the state knows nothing.
+    #[must_use]
+    pub fn unconfirmed_names(&self) -> &[String] {
+        &self.unconfirmed_names
+    }
+
+    /// Resolves `by`, the name of the author whose changes are wanted.
+    fn select_authors(&mut self, caller: &AuthenticatedCaller, by: &str) -> ReadOutcome<()> {
+        let mut name = or_return!(CallerName::parse("principal", by));
+        // The journal prints only users without a prefix, and `changes undo` must not add the
+        // changes of a role to those of the user with its name.
+        if let CallerName::Bare(bare) = &name {
+            let reference = PrincipalReference::Name(bare.clone());
+            if !resolve_principals(self.ctx, &reference)?.is_empty() {
+                name = CallerName::Principal { reference, session: None };
+            }
+        }
+        let found = name.resolve(self.ctx, caller, self.scope)?;
+        self.authors = found.principals.unwrap_or_default();
+        self.author_detail = found.detail;
+        let are_persons = match &name {
+            CallerName::Other(CallerDetail::Subject { provider, subject }) => {
+                self.authors = [provider_subject_id(provider, subject)].into();
+                true
+            }
+            CallerName::Principal { reference, .. } => {
+                matches!(reference, PrincipalReference::Name(_))
+            }
+            CallerName::Bare(_) | CallerName::Other(_) => false,
+        };
+        if are_persons && !self.authors.is_empty() {
+            let tag = |id: &PrincipalId| PersonTag::for_person(self.ctx.index, Some(*id));
+            self.tags = Some(self.authors.iter().map(tag).collect());
+        }
+        let is_confirmed = found.is_confirmed
+            || (self.scope == KeyReadScope::All && is_known_credential(self.ctx, by)?);
+        if !is_confirmed {
+            self.unconfirmed_names.push(by.to_owned());
+        }
+        Ok(Ok(()))
+    }
+
+    /// Resolves the filter's `keys` or object to the names under which the journal stores them. `None`
     /// selects all objects.
-    fn named_objects(&self) -> ReadOutcome<Option<Vec<String>>> {
+    fn named_objects(&self, keys: &SearchedKeys) -> ReadOutcome<Option<Vec<String>>> {
         let invalid = |form| Refusal::invalid("object", FieldProblem::Malformed(form));
-        let of_key = |id: KeyId| vec![ObjectKind::Key.object(id), ObjectKind::Kmip.object(id)];
+        let of_key = |id: &KeyId| [ObjectKind::Key.object(id), ObjectKind::Kmip.object(id)];
         Ok(Ok(Some(match (&self.filter.key, &self.filter.object, self.scope) {
             (None, None, _) => return Ok(Ok(None)),
             (Some(_), Some(_), _) => return Ok(Err(invalid("empty if a key is given"))),
-            // Use the key that was authorised, because the alias may have moved since.
-            (_, _, KeyReadScope::Only(id)) => vec![ObjectKind::Key.object(id)],
-            (Some(key), None, _) => {
-                of_key(or_return!(DecisionReader::for_cluster(self.ctx).resolve_key(key)?))
+            (_, _, KeyReadScope::Only(_)) => {
+                keys.ids.iter().map(|id| ObjectKind::Key.object(id)).collect()
             }
+            (Some(_), None, _) => keys.ids.iter().flat_map(of_key).collect(),
             (None, Some(object), _) => match ObjectKind::split(object) {
                 None => {
                     return Ok(Err(invalid(
@@ -212,12 +245,27 @@ impl<'a> JournalReader<'a> {
         let Some(by) = &self.filter.by else { return true };
         let is_named = |id: &[u8]| self.authors.iter().any(|author| author.as_bytes() == id);
         let subject = row.subject.split_once('#').map(|(_, subject)| subject);
-        (is_named(&row.principal_id) && self.session.as_ref().is_none_or(|name| *name == row.session_name))
+        let has_detail = match &self.author_detail {
+            None | Some(CallerDetail::Subject { .. }) => is_named(&row.principal_id),
+            Some(CallerDetail::Session(name)) => {
+                is_named(&row.principal_id) && *name == row.session_name
+            }
+            Some(CallerDetail::Cluster) => {
+                row.principal_id.is_empty() && row.certificate_name.is_empty()
+            }
+            Some(CallerDetail::NoPrincipal) => row.principal_id.is_empty(),
+            Some(CallerDetail::CertificateName(name)) => {
+                !name.is_empty() && *name == row.certificate_name
+            }
+            Some(CallerDetail::Certificate(id)) => row.certificate_id == Some(id.0),
+            Some(CallerDetail::AnyName(name)) => {
+                [&row.session_name, &row.certificate_name].contains(&name) || subject == Some(by)
+            }
+        };
+        has_detail
             || is_named(&row.person_id)
             || row.credential.eq_ignore_ascii_case(by)
             || row.certificate_id.is_some_and(|id| by.parse().ok() == Some(CertificateId(id)))
-            || by.strip_prefix("certificate/") == Some(&row.certificate_name)
-            || (self.authors.is_empty() && (row.session_name == *by || subject == Some(by)))
             // A counter row names only the first of the person's credentials and roles, so it may
             // match.
             || (row.counted > 0 && self.tags.is_none())

@@ -1,7 +1,6 @@
 //! Finds the key that a request names, with the checks that all management operations share.
 
 use strongroom_audit::Operation;
-use strongroom_base::KeyId;
 
 use crate::{
     access::{
@@ -9,13 +8,12 @@ use crate::{
         rights::{AccessRequest, CheckedResource, permitted_key},
     },
     decision::DecisionReader,
-    decision_context::DecisionContext,
     errors::Refusal,
     keys::states::require_state,
     references::KeyReference,
     rows::{
         Key, KeyManager,
-        read::{FoundRow, ReadError, ReadSet},
+        read::{FoundRow, ReadError},
     },
 };
 
@@ -52,13 +50,4 @@ pub(super) fn require_customer_managed(key: &Key) -> Result<(), Refusal> {
         KeyManager::Customer => Ok(()),
         KeyManager::Service => Err(Refusal::KeyOfService { key: key.id }),
     }
-}
-
-/// Resolves the key filter of an audit log query. Returns `None` if it refers to no key. An id is
-/// accepted without a row, because audit events outlive the keys that they name.
-pub fn resolve_key(
-    ctx: &DecisionContext<'_>,
-    reference: &KeyReference,
-) -> Result<Option<KeyId>, ReadError> {
-    Ok(reference.resolve(ctx, &mut ReadSet::default())?.ok())
 }

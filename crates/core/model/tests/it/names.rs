@@ -9,7 +9,7 @@ use strongroom_model::{
     AliasName, DataKeysRequest, DecryptRequest, KeyDescription, KeyFilter, KeyReference, KeyState,
     QuotaKind, Refusal, Role, RowId, TagKeys, aliases_of_key, create_alias, decide_denied_read,
     decrypt, delete_alias, describe_key, disable_key, generate_data_keys, list_resource_tags,
-    resolve_key, tag_resource, untag_resource, update_alias, update_key_description, view_alias,
+    tag_resource, untag_resource, update_alias, update_key_description, view_alias,
 };
 use strongroom_state::TransactionVerdict;
 
@@ -61,7 +61,6 @@ fn an_alias_names_its_key_wherever_one_is_used_or_described() {
         let reference = reference(text);
         let view = describe_key(&world.now.context(), &by, &reference).unwrap();
         assert!(view.is_ok_and(|view| view.id == key), "{text}");
-        assert_eq!(resolve_key(&world.now.context(), &reference).unwrap(), Some(key));
         let request = DataKeysRequest::one(reference.clone(), context(&[]), 1, 0).unwrap();
         let mut entropy = world.now.entropy.clone();
         let used = generate_data_keys(&world.now.context(), &app, &request, &mut entropy);

@@ -5,7 +5,7 @@ mod changes;
 mod feeds;
 mod filter;
 mod gaps;
-mod one_key;
+mod other_keys;
 mod proof;
 mod search;
 mod settings;
@@ -20,10 +20,13 @@ use std::{
 use strongroom_audit::Operation;
 use strongroom_base::{AuditSequence, limits};
 use strongroom_jobs::audit::ArchiveReader;
-use strongroom_model::{self as model, KeyReadScope};
+use strongroom_model::{
+    self as model, AuthenticatedCaller, DecisionContext, KeyReadScope, ReadOutcome,
+    search_names::CallerName,
+};
 use strongroom_node::{
     commit::{
-        attempt::{acquire_search_slot, read},
+        attempt::{self, acquire_search_slot, read},
         caller::UnverifiedCaller,
         errors,
     },
@@ -41,7 +44,10 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use self::{filter::AuditEventFilter, search::AuditPageRequest};
+use self::{
+    filter::AuditEventFilter,
+    search::{AuditPageRequest, ResolvedAuditFilter, UnconfirmedNames},
+};
 use super::{convert::parse_page_limit, handler::HandlerError, usage::wait_for_verified_audit_log};
 
 /// How often a `TailEvents` stream is authorised again while there are no new events.
@@ -90,6 +96,20 @@ struct AuditEventPage {
     /// Earlier histories whose archives have events in this page's period that a restore did not
     /// bring back.
     lost_histories: Vec<String>,
+    /// The filter's names that neither the state nor this page has shown to exist.
+    unconfirmed: UnconfirmedNames,
+    /// The keys that the filter's tag has selected.
+    tagged_key_ids: Vec<String>,
+}
+
+impl AuditEventPage {
+    /// Tells the client what the names in `filter` stand for.
+    fn searched_names(&self, filter: &AuditEventFilter) -> v1::SearchedNames {
+        v1::SearchedNames {
+            unconfirmed: self.unconfirmed.texts(filter),
+            tagged_key_ids: self.tagged_key_ids.clone(),
+        }
+    }
 }
 
 /// Returns an earlier deadline for reading the archive, so that the caller can still be told if the
@@ -108,21 +128,26 @@ async fn search_audit_page(
     search: AuditPageRequest,
 ) -> Result<AuditEventPage, Status> {
     wait_for_verified_audit_log(core, caller).await?;
-    let search_slot = acquire_search_slot(core, caller).await?;
     // First check the caller's rights and resolve the names in the filter. Then read the leaves,
     // which are many, on a separate thread.
-    let (found, generation) = read(core, caller, operation, None, |ctx, by| {
-        let scope = match KeyReadScope::new(ctx, by, operation, filter.key.as_ref())? {
-            Ok(scope) => scope,
-            Err(refusal) => return Ok(Err(refusal)),
-        };
-        let Some(secrets) = core.lifecycle.secrets() else {
+    let (node, wanted) = (Arc::clone(core), Arc::clone(filter));
+    let resolve = move |ctx: &DecisionContext<'_>, by: &AuthenticatedCaller| -> ReadOutcome<_> {
+        let Some(secrets) = node.lifecycle.secrets() else {
             return Ok(Err(model::Refusal::Unauthenticated));
         };
-        search::ResolvedAuditFilter::new(ctx, filter, scope)
-            .map(|found| Ok((found, secrets.generation)))
-    })
-    .await?;
+        let found = ResolvedAuditFilter::new(&node, ctx, by, operation, &wanted)?;
+        Ok(found.map(|found| (found, secrets.generation)))
+    };
+    let ((found, generation), search_slot) = if operation == Operation::ListEvents {
+        // A tag is resolved from the tags of all keys, which takes a search slot of its own.
+        let resolved = attempt::search(core, caller, operation, resolve).await?;
+        (resolved, acquire_search_slot(core, caller).await?)
+    } else {
+        // A stream waits first, so that no event can arrive long after its rights were checked.
+        let search_slot = acquire_search_slot(core, caller).await?;
+        (read(core, caller, operation, None, resolve).await?, search_slot)
+    };
+    let is_guess = found.is_caller_a_guess && search.is_first;
     if filter
         .lost_history
         .is_some_and(|id| !found.earlier_histories.iter().any(|it| it.history == id))
@@ -141,7 +166,7 @@ async fn search_audit_page(
             "must not be a history from before a compromise, because the attacker can sign its events",
         ));
     }
-    let (searching, filter) = (Arc::clone(core), Arc::clone(filter));
+    let (searching, wanted) = (Arc::clone(core), Arc::clone(filter));
     let (deadline, runtime) = (caller.deadline().0, Handle::current());
     let page = search_slot
         .spawn(move || {
@@ -152,12 +177,17 @@ async fn search_audit_page(
                 runtime,
                 archive_deadline(deadline),
             );
-            search::search_audit_events(&searching, &archive, (&found, &filter), search, &patience)
+            search::search_audit_events(&searching, &archive, (&found, &wanted), search, &patience)
         })
         .await
         .map_err(|_| errors::fault("a search of the audit log failed unexpectedly"))??;
     if !core.lifecycle.may_release(generation) {
         return Err(errors::sealed(core.lifecycle.phase().name()));
+    }
+    // Such a name is far more often mistyped than that of a session or certificate, and has no
+    // index. So nobody has to wait for a search of the whole archive.
+    if is_guess && page.unconfirmed.caller {
+        return Err(errors::refused(&CallerName::not_found_refusal(&filter.caller_text)));
     }
     Ok(page)
 }
@@ -174,6 +204,9 @@ serve!(AuditService: audit_server::Audit {
         let mut filter = AuditEventFilter::new(request.filter.unwrap_or_default())?;
         if filter.lost_history.is_some() {
             return Err(errors::invalid_argument("filter.lost_history", "is only for ListEvents"));
+        }
+        if filter.keys.tag.is_some() {
+            return Err(errors::invalid_argument("filter.tag", "is only for ListEvents"));
         }
         filter.clear_time_range();
         let from = if request.from_end { None } else { Some(AuditSequence(request.from_sequence)) };
@@ -194,9 +227,10 @@ serve!(AuditService: audit_server::Audit {
         let seen = if request.from_end { &[][..] } else { &request.position };
         let resumed = self.core.replica.state.read(|it| gaps::resume(it, from.0, seen, &all_gaps));
         let (from, replaced) = resumed.map_err(|error| errors::internal(&error))?;
+        let is_resumed = !seen.is_empty();
         let (pages, stream) = mpsc::channel(TAIL_CHANNEL_CAPACITY);
         let (core, filter) = (Arc::clone(&self.core), Arc::new(filter));
-        tokio::spawn(AuditEventTail { core, caller, filter, pages, _permit: permit }.run(AuditSequence(from), replaced));
+        tokio::spawn(AuditEventTail { core, caller, filter, is_resumed, pages, _permit: permit }.run(AuditSequence(from), replaced));
         Ok(Response::new(ReceiverStream::new(stream)))
     }
 });
@@ -218,7 +252,7 @@ impl AuditService {
                 errors::invalid_argument("page_token", "must be the next_page_token of a page")
             })?),
         };
-        let search = AuditPageRequest { order, at, limit };
+        let search = AuditPageRequest { order, at, limit, is_first: at.is_none() };
         let found =
             search_audit_page(&self.core, &caller, Operation::ListEvents, &filter, search).await?;
         let mut gaps = gaps::all_gaps(&self.core)?;
@@ -228,6 +262,7 @@ impl AuditService {
                 && gaps::touches(gap, found.covered.start, found.covered.end)
         });
         Ok(v1::ListEventsResponse {
+            names: Some(found.searched_names(&filter)),
             gaps,
             reports_gaps: true,
             next_page_token: found
@@ -254,9 +289,9 @@ async fn authorise_tail(
 ) -> Result<(AuditSequence, KeyReadScope), Status> {
     let size = Mutex::new(0);
     let scope = read(core, caller, Operation::TailEvents, None, |ctx, by| {
-        let scope = KeyReadScope::new(ctx, by, Operation::TailEvents, filter.key.as_ref())?;
+        let resolved = ResolvedAuditFilter::new(core, ctx, by, Operation::TailEvents, filter)?;
         *size.lock().unwrap_or_else(PoisonError::into_inner) = *core.replica.audit_size.borrow();
-        Ok(scope)
+        Ok(resolved.map(|resolved| resolved.scope))
     })
     .await?;
     let end = AuditSequence(size.into_inner().unwrap_or_else(PoisonError::into_inner));
@@ -270,6 +305,8 @@ struct AuditEventTail {
     caller: UnverifiedCaller,
     /// The conditions that an audit event must meet to be streamed.
     filter: Arc<AuditEventFilter>,
+    /// Whether the stream continues an earlier one.
+    is_resumed: bool,
     /// Sends pages of audit events, and a final error, to the gRPC response stream.
     pages: mpsc::Sender<Result<v1::TailEventsResponse, Status>>,
     /// Counts this stream against the node's limit on concurrent `TailEvents` streams.
@@ -307,6 +344,7 @@ impl AuditEventTail {
     ) -> Option<Status> {
         let (start, mut reported) = (next.0, BTreeSet::new());
         let mut size = self.core.replica.audit_size.subscribe();
+        let mut is_first = !self.is_resumed;
         loop {
             // Wait for room in the channel first, so that the access check is recent when the
             // events are sent.
@@ -322,6 +360,7 @@ impl AuditEventTail {
                 order: ScanOrder::Ascending,
                 at: Some(next),
                 limit: TAIL_PAGE_EVENTS_MAX,
+                is_first: std::mem::take(&mut is_first),
             };
             let caller = self.caller.with_deadline(Instant::now() + TAIL_PAGE_TIMEOUT);
             let found =
@@ -336,6 +375,7 @@ impl AuditEventTail {
                 gaps.extend(replaced.take());
                 let position = self.core.replica.state.read(|it| gaps::position(it, next.0));
                 let page = v1::TailEventsResponse {
+                    names: Some(found.searched_names(&self.filter)),
                     events: found.events,
                     next_sequence: next.0,
                     lacks_events: found.lacks_events,

@@ -193,7 +193,7 @@ mod extended {
             "ACCESS_DENIED",
         );
         shell.expect_output("--token-file shop key list", 1, "ACCESS_DENIED");
-        shell.expect_output("audit list --user shopp", 0, "there is no user or role shopp");
+        shell.expect_output("audit list --user shopp", 1, "there is no user or role shopp");
 
         let denied = shell.expect_output("--token-file shop decrypt --in blob", 1, "ACCESS_DENIED");
         let command = |text: &str, begins: &str| {

@@ -11,6 +11,7 @@ use strongroom_base::{UnixMillis, limits};
 use strongroom_model::{
     ReadError, RowId, RowTable,
     journal::{ChangeFilter, JournalEntryId, JournalReader},
+    search_names::KeyName,
 };
 use strongroom_node::{
     commit::{attempt::search, caller::UnverifiedCaller},
@@ -21,7 +22,7 @@ use strongroom_wire::v1;
 
 use super::AuditService;
 use crate::services::{
-    convert::{page_of_ids, parse_optional_key, parse_page_limit},
+    convert::{page_of_ids, parse_page_limit},
     handler::HandlerError,
     markers::MarkerCodec,
     scan::{ListingPage, if_allowed},
@@ -50,18 +51,21 @@ impl AuditService {
         let marker = std::mem::take(&mut request.marker);
         let listing = MarkerCodec::new(Operation::ListChanges, &request);
         let after = listing.decode_position(&self.core, &marker)?;
+        let key = Some(request.key_id.as_str()).filter(|name| !name.is_empty());
         let filter = ChangeFilter {
             from: UnixMillis(request.from_ms),
             by: Some(request.principal).filter(|name| !name.is_empty()),
-            key: parse_optional_key("key_id", &request.key_id)?,
+            key: key.map(|name| KeyName::parse("key_id", name)).transpose()?,
             object: Some(request.object).filter(|name| !name.is_empty()),
         };
 
         let core = Arc::clone(&self.core);
-        let (page, complete_from_ms) =
+        let (unconfirmed_names, page, complete_from_ms) =
             search(&self.core, &caller, Operation::ListChanges, move |ctx, by| {
-                if_allowed(JournalReader::new(ctx, by, &filter), |reader| {
+                let list_rows = |table| core.replica.all_row_ids(table);
+                if_allowed(JournalReader::new(ctx, by, &filter, &list_rows), |reader| {
                     Ok((
+                        reader.unconfirmed_names().to_vec(),
                         fill_changes_page(&core, reader, after.clone(), limit)?,
                         changes::complete_from_ms(ctx),
                     ))
@@ -71,7 +75,13 @@ impl AuditService {
         let next_marker = listing.next_marker(&self.core, page.resume_after.as_deref())?;
         let mut gaps = super::gaps::all_gaps(&self.core)?;
         gaps.retain(|gap| request.from_ms <= gap.until_ms);
-        Ok(v1::ListChangesResponse { gaps, changes: page.entries, next_marker, complete_from_ms })
+        Ok(v1::ListChangesResponse {
+            gaps,
+            changes: page.entries,
+            next_marker,
+            complete_from_ms,
+            unconfirmed_names,
+        })
     }
 }
 

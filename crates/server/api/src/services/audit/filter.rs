@@ -7,8 +7,9 @@ use strongroom_audit::{AuditEventKind, AuditLeaf, LeafOutcome, Operation};
 use strongroom_base::{CertificateId, HistoryId, PrincipalId, RequestId, TokenId, UnixMillis};
 use strongroom_crypto::{AccessKeyId, SecretBytes};
 use strongroom_model::{
-    DecisionContext, KeyReference, PrincipalReference, ReadError, access_key_owner, shorten_text,
-    token_owner,
+    DecisionContext, ReadError, access_key_owner, find_certificate,
+    search_names::{CallerDetail, CallerName, KeyName, KeySelection, SEARCHED_KEYS_MAX},
+    shorten_text, token_owner,
 };
 use strongroom_node::commit::errors;
 use strongroom_operations::SHORTENED_MARKER;
@@ -23,10 +24,15 @@ use crate::services::handler::HandlerError;
 
 /// The conditions that audit events must meet in a search.
 pub(super) struct AuditEventFilter {
-    /// Matches only audit events that involve this key.
-    pub(super) key: Option<KeyReference>,
-    /// Matches only audit events of requests by this user or role.
-    pub(super) principal: Option<PrincipalReference>,
+    /// Matches only audit events that involve one of these keys, unless it is empty.
+    pub(super) keys: KeySelection,
+    /// Whether the request asks for events that show nothing about other keys.
+    pub(super) hides_other_keys: bool,
+    /// Matches only audit events of requests by this caller.
+    pub(super) caller: Option<CallerName>,
+    /// The caller and the credential as the request names them, for messages.
+    pub(super) caller_text: String,
+    pub(super) credential_text: String,
     /// The names of the operations whose audit events match. If it is empty, all do.
     operations: BTreeSet<&'static str>,
     /// Matches only refused requests if `true`, and only successful ones if `false`.
@@ -163,10 +169,11 @@ impl AuditEventFilter {
                 )
             })?),
         };
-        let principal = match filter.principal.as_str() {
+        let caller = match filter.principal.as_str() {
             "" => None,
-            name => Some(PrincipalReference::parse("filter.principal", name)?),
+            name => Some(CallerName::parse("filter.principal", name)?),
         };
+        let keys = parse_key_selection(&filter)?;
         let request_id = Some(filter.request_id.as_str()).filter(|id| !id.is_empty());
         let request_id = request_id.map(str::parse::<RequestId>).transpose().map_err(|_| {
             errors::invalid_argument("filter.request_id", "must be the UUID of a request")
@@ -193,8 +200,11 @@ impl AuditEventFilter {
             encryption_context: filter.encryption_context.into_iter().collect(),
             without_archive: filter.without_archive,
             request_id,
-            key: KeyReference::parse_optional("filter.key_id", &filter.key_id)?,
-            principal,
+            keys,
+            hides_other_keys: !filter.key_ids.is_empty() || filter.tag.is_some(),
+            caller,
+            caller_text: filter.principal,
+            credential_text: filter.credential,
             operations: operations.collect::<Result<_, _>>()?,
             refused: match filter.outcome.as_str() {
                 "" => None,
@@ -236,6 +246,17 @@ impl AuditEventFilter {
         }
     }
 
+    /// Returns whether the filter names a certificate that the cluster has issued.
+    pub(super) fn has_known_certificate(
+        &self,
+        ctx: &DecisionContext<'_>,
+    ) -> Result<bool, ReadError> {
+        match self.credential {
+            Some(CredentialFilter::Certificate(id)) => Ok(find_certificate(ctx, id)?.is_some()),
+            _ => Ok(false),
+        }
+    }
+
     /// Whether an event's decrypted body proves that it does not match. This is much cheaper than
     /// rendering the event.
     pub(super) fn rules_out(&self, open: impl FnOnce() -> Option<SecretBytes>) -> bool {
@@ -262,11 +283,13 @@ impl AuditEventFilter {
     }
 
     /// Matches each operation of an event whose leaf has already matched, and marks the items that
-    /// don't match. `key` is the id of the filter's key.
+    /// don't match. `keys` are the event's keys that the filter selects, and `caller` says whether its
+    /// caller matches.
     pub(super) fn match_operations(
         &self,
         event: &mut v1::Event,
-        key: Option<&str>,
+        keys: Option<&BTreeSet<String>>,
+        caller: FilterMatch,
     ) -> Vec<FilterMatch> {
         let from = || event.source_address.parse::<IpAddr>().ok().map(|it| it.to_canonical());
         let is_same_call = self.request_id.is_none_or(|id| id.to_string() == event.request_id)
@@ -275,10 +298,10 @@ impl AuditEventFilter {
             .credential
             .as_ref()
             .map_or(FilterMatch::Yes, |credential| credential.match_event(event));
-        let call = FilterMatch::new(is_same_call, event.complete).min(credential);
+        let call = FilterMatch::new(is_same_call, event.complete).min(credential).min(caller);
 
         let fits: Vec<_> = events::single_operations(event)
-            .map(|single| call.min(self.match_single_operation(event, single, key)))
+            .map(|single| call.min(self.match_single_operation(event, single, keys)))
             .collect();
         for (item, fit) in event.items.iter_mut().zip(&fits) {
             item.unmatched = *fit != FilterMatch::Yes;
@@ -292,7 +315,7 @@ impl AuditEventFilter {
         &self,
         event: &v1::Event,
         single: SingleOperation<'_>,
-        key: Option<&str>,
+        keys: Option<&BTreeSet<String>>,
     ) -> FilterMatch {
         let kind = match single.item {
             None => &event.kind,
@@ -300,7 +323,8 @@ impl AuditEventFilter {
             Some(_) if single.is_denied() => AuditEventKind::Denial.name(),
             Some(_) => AuditEventKind::Use.name(),
         };
-        let has_rest = key.is_none_or(|key| single.item.is_none() || single.key_id == key)
+        let has_rest = keys
+            .is_none_or(|keys| single.item.is_none() || keys.contains(single.key_id))
             && self.refused.is_none_or(|wanted| wanted != single.reason.is_empty())
             && self.kind.is_none_or(|wanted| wanted.name() == kind)
             && (self.has_operation(&event.operation) || self.has_operation(single.operation));
@@ -362,6 +386,57 @@ impl AuditEventFilter {
         );
         (self.digests.is_empty() || signs) && is_named && (fits_whole || items_can_differ)
     }
+}
+
+/// Returns whether an event's caller meets a condition, or `Unknown` if the event does not tell.
+pub(super) fn match_caller(detail: &CallerDetail, event: &v1::Event) -> FilterMatch {
+    let parameter = |name: &str| event.parameters.get(name).map_or("", String::as_str);
+    // A sealed node records the id of a certificate, but can't encrypt its name.
+    let has_names =
+        event.complete && (event.certificate_id.is_empty() || !event.certificate_name.is_empty());
+    match detail {
+        CallerDetail::NoPrincipal => FilterMatch::new(event.principal_id.is_empty(), true),
+        CallerDetail::Cluster => {
+            FilterMatch::new(event.principal_id.is_empty() && event.certificate_id.is_empty(), true)
+        }
+        CallerDetail::Session(name) => FilterMatch::new(
+            !name.is_empty() && parameter("caller_session_name") == name,
+            event.complete,
+        ),
+        CallerDetail::Subject { provider, subject } => FilterMatch::new(
+            parameter("caller_provider") == provider && parameter("caller_subject") == subject,
+            event.complete,
+        ),
+        CallerDetail::Certificate(id) => CredentialFilter::Certificate(*id).match_event(event),
+        CallerDetail::CertificateName(name) => {
+            FilterMatch::new(!name.is_empty() && event.certificate_name == *name, has_names)
+        }
+        CallerDetail::AnyName(name) => {
+            let parameters = ["caller_session_name", "caller_subject", "caller_source_identity"];
+            let mut names = [&*event.principal_name, &*event.certificate_name]
+                .into_iter()
+                .chain(parameters.map(parameter))
+                .chain(events::credential_ids(event));
+            FilterMatch::new(names.any(|found| found == name), has_names)
+        }
+    }
+}
+
+/// Validates the keys and the tag that an audit search names.
+fn parse_key_selection(filter: &v1::EventFilter) -> Result<KeySelection, HandlerError> {
+    if filter.key_ids.len() > SEARCHED_KEYS_MAX {
+        return Err(errors::invalid_argument("filter.key_ids", "must be at most 1,000 keys").into());
+    }
+    if filter.tag.as_ref().is_some_and(|tag| tag.tag_key.is_empty()) {
+        return Err(errors::invalid_argument("filter.tag", "must have a name").into());
+    }
+    let first = Some(&filter.key_id).filter(|name| !name.is_empty());
+    let names: BTreeSet<_> = first.into_iter().chain(&filter.key_ids).collect();
+    let names = names.into_iter().map(|name| KeyName::parse("filter.key_id", name));
+    Ok(KeySelection {
+        names: names.collect::<Result<_, _>>()?,
+        tag: filter.tag.clone().map(|tag| (tag.tag_key, tag.tag_value)),
+    })
 }
 
 /// Validates the digests of signed messages that an audit search looks for, and converts them to

@@ -3,28 +3,30 @@
 mod archive;
 mod lost;
 mod read_ahead;
+mod resolved;
+mod source;
 
 use std::{
-    collections::BTreeSet,
     ops::Range,
     time::{Duration, Instant},
 };
 
 use prost::Message as _;
-use strongroom_audit::{AuditLeaf, Operation, segment::ArchivedRecord};
-use strongroom_base::{AuditSequence, KeyId, PrincipalId, UnixMillis, limits};
+use strongroom_audit::{AuditLeaf, segment::ArchivedRecord};
+use strongroom_base::{AuditSequence, UnixMillis, limits};
 use strongroom_jobs::audit::{
     ArchiveReadError, ArchiveReader, decrypt_body, render_event_of_history,
-};
-use strongroom_model::{
-    self as model, AuditRetentionState, DecisionContext, EarlierHistory, KeyReadScope, ReadError,
 };
 use strongroom_node::{core::NodeCore, secrets::work_deadline::WorkDeadline};
 use strongroom_state::{ScanOrder, TablesError, TablesReader, window};
 
-use self::read_ahead::ReadAheadBuffer;
-use super::{AuditEventFilter, AuditEventPage, filter::FilterMatch};
-use crate::services::audit::one_key::hide_other_keys;
+pub(super) use self::resolved::{ResolvedAuditFilter, UnconfirmedNames};
+use self::{read_ahead::ReadAheadBuffer, source::AuditSearchSource};
+use super::{
+    AuditEventFilter, AuditEventPage,
+    filter::{FilterMatch, match_caller},
+};
+use crate::services::audit::other_keys::hide_other_keys;
 
 /// Number of leaves that are read at a time.
 const LEAVES_PER_READ: usize = 256;
@@ -48,156 +50,8 @@ pub(super) struct AuditPageRequest {
     pub(super) at: Option<AuditSequence>,
     /// The maximum number of audit events in the page.
     pub(super) limit: usize,
-}
-
-/// Where a search finds candidate events: in an index, or in the whole audit log.
-enum AuditSearchSource {
-    All,
-    Key(KeyId),
-    /// Every principal that has had the requested name.
-    Principals(BTreeSet<PrincipalId>),
-    /// The first event of each history that began with a restore, in ascending order.
-    Restores(Vec<AuditSequence>),
-    Nothing,
-}
-
-impl AuditSearchSource {
-    /// Returns the id to look up in an archived segment's index, if the search is for exactly one
-    /// key or principal.
-    fn indexed_id(&self) -> Option<&[u8; 16]> {
-        match self {
-            Self::Key(key) => Some(key.as_bytes()),
-            Self::Principals(ids) => {
-                ids.first().filter(|_| ids.len() == 1).map(PrincipalId::as_bytes)
-            }
-            Self::All | Self::Restores(_) | Self::Nothing => None,
-        }
-    }
-
-    /// Whether an audit record's unencrypted leaf names the key or a principal that is searched
-    /// for.
-    fn covers_leaf(&self, leaf: &AuditLeaf) -> bool {
-        match self {
-            Self::Key(key) => leaf.key == Some(*key) || leaf.further_keys.contains(key),
-            Self::Principals(ids) => leaf.principal.is_some_and(|id| ids.contains(&id)),
-            Self::All | Self::Restores(_) => true,
-            Self::Nothing => false,
-        }
-    }
-
-    /// Returns the sequence numbers of the next audit events in `range` that may match, from an
-    /// index if there is one.
-    fn next_candidates(
-        &self,
-        reader: &impl TablesReader,
-        range: Range<AuditSequence>,
-        order: ScanOrder,
-    ) -> Result<Vec<AuditSequence>, TablesError> {
-        match self {
-            Self::Nothing => Ok(Vec::new()),
-            Self::Key(key) => {
-                strongroom_state::leaves_by_key(reader, key, range, order, LEAVES_PER_READ)
-            }
-            Self::Principals(ids) => {
-                let mut all = BTreeSet::new();
-                for id in ids {
-                    all.extend(strongroom_state::leaves_by_principal(
-                        reader,
-                        id,
-                        range.clone(),
-                        order,
-                        LEAVES_PER_READ,
-                    )?);
-                }
-                Ok(in_scan_order(all.into_iter().collect(), order)
-                    .into_iter()
-                    .take(LEAVES_PER_READ)
-                    .collect())
-            }
-            Self::Restores(all) => Ok(in_scan_order(
-                all.iter().copied().filter(|it| range.contains(it)).collect(),
-                order,
-            )),
-            Self::All => {
-                let chunk = LEAVES_PER_READ as u64;
-                Ok(match order {
-                    ScanOrder::Ascending => (range.start.0..range.end.0.min(range.start.0 + chunk))
-                        .map(AuditSequence)
-                        .collect(),
-                    ScanOrder::Descending => (range.start.0.max(range.end.0.saturating_sub(chunk))
-                        ..range.end.0)
-                        .rev()
-                        .map(AuditSequence)
-                        .collect(),
-                })
-            }
-        }
-    }
-}
-
-/// An audit filter's names resolved to ids, as of the state on which the caller was authorised.
-pub(super) struct ResolvedAuditFilter {
-    /// Where the search finds its candidate events: the index of a key or of principals, or the
-    /// whole audit log.
-    source: AuditSearchSource,
-    /// If set, the leaves from `source` must belong to one of these principals.
-    principals: Option<BTreeSet<PrincipalId>>,
-    /// Whether the caller may read the audit events of all keys, or only those of one.
-    scope: KeyReadScope,
-    /// The audit log's retention settings, which say where its archive is.
-    pub(super) retention: AuditRetentionState,
-    /// The cluster's histories before each restore, whose archives may have events that the restore
-    /// did not bring back.
-    pub(super) earlier_histories: Vec<EarlierHistory>,
-}
-
-impl ResolvedAuditFilter {
-    /// Resolves the names in `filter`, and chooses the index to search.
-    pub(super) fn new(
-        ctx: &DecisionContext<'_>,
-        filter: &AuditEventFilter,
-        scope: KeyReadScope,
-    ) -> Result<Self, ReadError> {
-        let principals = filter
-            .principal
-            .as_ref()
-            .map(|name| model::resolve_principals(ctx, name))
-            .transpose()?;
-        // A reader limited to one key must not learn who owns a credential from how the search
-        // proceeds.
-        let owner = if scope == KeyReadScope::All { filter.credential_owner(ctx)? } else { None };
-        let principals = match (principals, owner) {
-            (Some(ids), Some(owner)) if !ids.contains(&owner) => Some(BTreeSet::new()),
-            (_, Some(owner)) => Some([owner].into()),
-            (named, None) => named,
-        };
-        let source = match (scope, &filter.key, &principals) {
-            (_, _, Some(ids)) if ids.is_empty() => AuditSearchSource::Nothing,
-            // Don't resolve the filter's key again: its alias may have moved since the access
-            // check.
-            (KeyReadScope::Only(key), ..) => AuditSearchSource::Key(key),
-            (_, Some(key), _) => model::resolve_key(ctx, key)?
-                .map_or(AuditSearchSource::Nothing, AuditSearchSource::Key),
-            (_, None, Some(ids)) => AuditSearchSource::Principals(ids.clone()),
-            (_, None, None) if filter.matches_only_operation(Operation::RestoreBackup) => {
-                AuditSearchSource::Restores(
-                    ctx.cluster
-                        .earlier_histories
-                        .iter()
-                        .map(|it| AuditSequence(it.audit_size))
-                        .collect(),
-                )
-            }
-            (_, None, None) => AuditSearchSource::All,
-        };
-        Ok(Self {
-            source,
-            principals,
-            scope,
-            retention: model::read_audit_retention_state(ctx)?,
-            earlier_histories: ctx.cluster.earlier_histories.clone(),
-        })
-    }
+    /// Whether this page begins the search.
+    pub(super) is_first: bool,
 }
 
 /// Searches for one page of events, and stops early if the result can no longer be released. Reads
@@ -228,6 +82,8 @@ pub(super) fn search_audit_events(
         lacks_events: false,
         unreadable_events: 0,
         lost_histories: Vec::new(),
+        unconfirmed: resolved_filter.unconfirmed_names(&reader, size)?,
+        tagged_key_ids: resolved_filter.tagged_key_ids(),
     };
     let mut page_search = AuditPageSearch {
         core,
@@ -357,34 +213,40 @@ impl<T: TablesReader> AuditPageSearch<'_, T> {
             return Ok(());
         };
         let AuditEventFilter { from, to, .. } = *self.filter;
-        let fits = self.resolved_filter.source.covers_leaf(&leaf)
-            && self
-                .resolved_filter
-                .principals
-                .as_ref()
-                .is_none_or(|ids| leaf.principal.is_some_and(|id| ids.contains(&id)))
-            && (from <= record.committed_at && (to.0 == 0 || record.committed_at < to))
-            && self.filter.may_match_leaf(&leaf);
-        if fits {
-            record.body = body()?.unwrap_or(record.body);
-            if self.filter.rules_out(|| decrypt_body(self.core, self.filter.lost_history, &record))
-            {
+        let resolved = self.resolved_filter;
+        if !resolved.covers_leaf(&leaf) {
+            return Ok(());
+        }
+        self.page.unconfirmed.confirm_by_leaf(resolved, &leaf);
+        let is_in_period = from <= record.committed_at && (to.0 == 0 || record.committed_at < to);
+        if !is_in_period || !self.filter.may_match_leaf(&leaf) {
+            return Ok(());
+        }
+        record.body = body()?.unwrap_or(record.body);
+        if self.filter.rules_out(|| decrypt_body(self.core, self.filter.lost_history, &record)) {
+            return Ok(());
+        }
+        let mut event = render_event_of_history(self.core, self.filter.lost_history, &record);
+        let keys = resolved.selected_keys(&leaf, &event);
+        if let Some(keys) = &keys {
+            if keys.is_empty() {
+                // Only the body says by which alias an earlier key of the alias was named.
+                self.page.unreadable_events += u32::from(!event.complete);
                 return Ok(());
             }
-            let mut event = render_event_of_history(self.core, self.filter.lost_history, &record);
-            let key = match self.resolved_filter.source {
-                AuditSearchSource::Key(key) => Some(key.to_string()),
-                _ => None,
-            };
-            if let KeyReadScope::Only(key) = self.resolved_filter.scope {
-                hide_other_keys(&mut event, &key.to_string());
+            if resolved.hides_other_keys {
+                hide_other_keys(&mut event, keys);
             }
-            let fits = self.filter.match_operations(&mut event, key.as_deref());
-            self.page.unreadable_events += u32::from(fits.contains(&FilterMatch::Unknown));
-            if fits.contains(&FilterMatch::Yes) {
-                self.page_bytes += event.encoded_len();
-                self.page.events.push(event);
-            }
+        }
+        let detail = resolved.caller_detail.as_ref();
+        let caller = detail.map_or(FilterMatch::Yes, |detail| match_caller(detail, &event));
+        self.page.unconfirmed.caller &= caller != FilterMatch::Yes;
+        let fits = self.filter.match_operations(&mut event, keys.as_ref(), caller);
+        self.page.unreadable_events += u32::from(fits.contains(&FilterMatch::Unknown));
+        if fits.contains(&FilterMatch::Yes) {
+            self.page.unconfirmed.credential = false;
+            self.page_bytes += event.encoded_len();
+            self.page.events.push(event);
         }
         Ok(())
     }

@@ -25,7 +25,7 @@ strongroom:SetCertificateLogin | user certificate-login ann on
 strongroom:SetCertificateLogin | user certificate-login ann off
 strongroom:ListEvents | policy generate root
 strongroom:ListEvents | audit stats --by key
-strongroom:ListEvents | audit list --key-id 00000000-0000-4000-8000-000000000000
+strongroom:ListEvents | audit list --key-id orders --operation Sign
 strongroom:ListChanges | changes --since 1h --by root
 strongroom:ListPolicies | team list
 strongroom:GetUser strongroom:CreateUser strongroom:TagUser | apply file.json

@@ -294,7 +294,9 @@ mod extended {
             found(&auditors[2], &by_id, all.len()).await
         );
         let nobody = EventFilter { principal: "nobody".to_owned(), ..none() };
-        assert!(found(&auditors[1], &nobody, all.len()).await.is_empty());
+        let request = ListEventsRequest { filter: Some(nobody), ..ListEventsRequest::default() };
+        let status = auditors[1].audit().list_events(request).await.unwrap_err();
+        assert_eq!(status.reason(), "PRINCIPAL_NOT_FOUND", "{status:?}");
         cluster.finish().await.unwrap();
     }
 }

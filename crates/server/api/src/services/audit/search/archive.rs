@@ -1,6 +1,9 @@
 //! The part of a search that reads pruned events from the archive.
 
-use std::{collections::VecDeque, ops::Range};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    ops::Range,
+};
 
 use strongroom_audit::{
     segment::{SegmentManifest, blocks_mentioning},
@@ -69,9 +72,11 @@ impl<T: TablesReader> AuditPageSearch<'_, T> {
         range: &mut Range<u64>,
     ) -> Result<(), ArchiveReadError> {
         let order = self.page_request.order;
-        let block_indexes: Vec<usize> = match self.resolved_filter.source.indexed_id() {
-            Some(id) => {
-                blocks_mentioning(&archive.index(segment, manifest)?, id).map(usize::from).collect()
+        let block_indexes: Vec<usize> = match self.resolved_filter.source.indexed_ids() {
+            Some(ids) => {
+                let index = archive.index(segment, manifest)?;
+                let blocks = ids.into_iter().flat_map(|id| blocks_mentioning(&index, id));
+                blocks.map(usize::from).collect::<BTreeSet<_>>().into_iter().collect()
             }
             None => (0..manifest.blocks.len()).collect(),
         };
