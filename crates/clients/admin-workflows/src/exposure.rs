@@ -29,7 +29,7 @@ use crate::{
 };
 
 /// The input of an exposure investigation: which credentials may be stolen, and since when.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct SuspectedCompromise {
     /// The suspected users or roles, by name or id, or people from an identity provider as
     /// `PROVIDER#SUBJECT`.
@@ -85,6 +85,11 @@ pub async fn investigate<C: Calls>(
     calls: &C,
     suspicion: &SuspectedCompromise,
 ) -> Result<ExposureReport, C::Error> {
+    let mut resolved = suspicion.clone();
+    for name in resolved.principals.iter_mut().filter(|name| !name.contains('#')) {
+        *name = names::searched_principal(calls, name).await?;
+    }
+    let suspicion = &resolved;
     let mut investigation = ExposureInvestigation {
         suspicion,
         search: AuditLogSearch::begin(calls).await?,
@@ -183,8 +188,10 @@ impl<C: Calls> ExposureInvestigation<'_, C> {
         // in the report.
         let mut search = AuditLogSearch::begin(self.search.calls).await?;
         for principal in Vec::from_iter(by_user.chain(by_anybody)) {
-            let filter =
-                EventFilter { principal: principal.clone(), ..lock_out::sign_in_filter(*since_ms) };
+            let filter = EventFilter {
+                principal: names::with_user_prefix(&principal),
+                ..lock_out::sign_in_filter(*since_ms)
+            };
             let visit = |event: &Event| {
                 let person =
                     lock_out::person_of(event).filter(|person| principals.contains(person));
@@ -210,9 +217,7 @@ impl<C: Calls> ExposureInvestigation<'_, C> {
     /// the report, until no new credentials turn up.
     async fn follow_trails(&mut self) -> Result<(), C::Error> {
         while let Some(trail) = self.trails.next_trail() {
-            let mut has_events = false;
             let visit = |event: &Event| {
-                has_events = true;
                 self.trails.note_credentials(&trail, event);
                 if trail.matches_event(event) && self.intruder_sequences.insert(event.sequence) {
                     self.trails.follow(event);
@@ -220,14 +225,6 @@ impl<C: Calls> ExposureInvestigation<'_, C> {
                 }
             };
             self.search.for_each_event(trail.event_filter(), visit).await?;
-            if !has_events
-                && self.suspicion.principals.contains(&trail.principal)
-                && let Some(problem) =
-                    names::describe_unknown_filter_name(self.search.calls, &trail.event_filter())
-                        .await
-            {
-                return Err(C::refusal(problem));
-            }
         }
         Ok(())
     }

@@ -22,7 +22,7 @@ use crate::{
     credentials::is_unavailable,
     events, names,
     optional::Optional,
-    search::{AuditLogSearch, is_change, value},
+    search::{AuditLogSearch, caller, is_change, value},
     v1::*,
 };
 
@@ -122,6 +122,10 @@ impl History {
         let is_cut_short = found.as_ref().is_some_and(|found| !found.next_marker.is_empty());
         let to_undo = if is_cut_short { Vec::new() } else { changes.to_vec() };
         let mut history = Self::of(changes, plan_undo(calls, &request, to_undo).await?);
+        // An entry that only counts changes matches every name, and so confirms none.
+        let has_no_match = changes.iter().all(|change| change.differences.is_empty());
+        let journal_count = changes.len();
+        let unconfirmed = found.as_ref().map(|found| found.unconfirmed_names.clone());
         history
             .warnings
             .extend(found.iter().flat_map(|it| &it.gaps).map(|gap| gap.message.clone()));
@@ -147,10 +151,8 @@ impl History {
                 history.warnings.insert(NO_JOURNAL_WARNING.to_owned());
             }
         }
-        if history.changes.is_empty()
-            && let Some(problem) = describe_unknown_name(calls, request).await
-        {
-            return Err(C::refusal(format!("no change matches, and {problem}")));
+        if has_no_match && history.changes.len() == journal_count {
+            require_known_names(calls, &request, &unconfirmed.unwrap_or_default()).await?;
         }
         history.complete = history.warnings.is_empty();
         Ok(history)
@@ -195,6 +197,8 @@ impl History {
             // Events don't say who is behind a session, so any event of a session may match.
             let is_by = ["", &event.principal_name, &event.principal_id]
                 .contains(&author.trim_start_matches("user/"))
+                || caller(event) == author
+                || author.strip_prefix("certificate/") == Some(event.certificate_name.as_str())
                 || events::credential_ids(event).any(|id| id == author)
                 || !value(event, "caller_session_name").is_empty();
             let mut texts = event
@@ -296,35 +300,25 @@ fn forget_own_pending_changes(changes: &mut [Change], caller: &WhoAmIResponse) {
 pub(crate) const NO_JOURNAL_WARNING: &str = "earlier values are missing: the journal needs the right \
                                      strongroom:ListChanges";
 
-/// For a search without results, returns a message if an object, key or principal that it names
-/// does not exist.
-async fn describe_unknown_name<C: Calls>(calls: &C, request: ListChangesRequest) -> Option<String> {
-    let calls = &Optional(calls);
-    let error = match ObjectKind::split(&request.object) {
-        Some((ObjectKind::Policy, name)) => {
-            calls.call(GetPolicyRequest { policy_name: name.to_owned() }).await.err()
+/// Fails if the search for `request` has found no change, and one of its names is probably mistyped:
+/// the cluster has no record of it, and it is in no change of the journal.
+async fn require_known_names<C: Calls>(
+    calls: &C,
+    request: &ListChangesRequest,
+    unconfirmed: &[String],
+) -> Result<(), C::Error> {
+    for name in unconfirmed {
+        let alone = if *name == request.principal {
+            ListChangesRequest { principal: name.clone(), ..<_>::default() }
+        } else {
+            ListChangesRequest { principal: String::new(), from_ms: 0, ..request.clone() }
+        };
+        let found = read_journal(calls, alone, 1).await?.unwrap_or_default();
+        if found.changes.iter().all(|change| change.differences.is_empty()) {
+            return Err(C::refusal(format!(
+                "no change matches, and the cluster can't confirm that {name} exists: check the spelling"
+            )));
         }
-        Some((ObjectKind::Group, name)) => {
-            calls.call(GetGroupRequest { group_name: name.to_owned() }).await.err()
-        }
-        _ => None,
-    };
-    if error.is_some_and(|error| C::reason(&error).is_not_found()) {
-        return Some(format!("there is no {}", request.object));
     }
-    let principal =
-        if is_credential_id(&request.principal) { String::new() } else { request.principal };
-    names::describe_unknown_filter_name(
-        calls,
-        &EventFilter { key_id: request.key_id, principal, ..<_>::default() },
-    )
-    .await
-}
-
-/// Returns `true` if the text has the form of an access key, session, token or certificate id.
-fn is_credential_id(text: &str) -> bool {
-    text.starts_with("AKIA")
-        || text.starts_with("ASIA")
-        || text.parse::<strongroom_base::TokenId>().is_ok()
-        || text.parse::<strongroom_base::CertificateId>().is_ok()
+    Ok(())
 }

@@ -14,7 +14,7 @@ use strongroom_policy::{MISSING_ALIAS_SID_PART, NarrowedStatement, limits::MANAG
 use self::narrowing::PoliciesInForce;
 use self::usage::{PermissionEvidence, PermissionTarget, PermissionUsage};
 use crate::{
-    Calls,
+    Calls, names,
     optional::Optional,
     search::AuditLogSearch,
     v1::{EventFilter, KeyFilter, ListKeysRequest, ListKeysResponse, WhoAmIRequest},
@@ -95,7 +95,8 @@ pub async fn of<C: Calls>(
     from_ms: u64,
 ) -> Result<LeastPolicy, C::Error> {
     let (mut search, mut usage) = (AuditLogSearch::begin(calls).await?, PermissionUsage::default());
-    let filter = EventFilter { principal: principal.to_owned(), from_ms, ..<_>::default() };
+    let name = names::with_user_prefix(&names::searched_principal(calls, principal).await?);
+    let filter = EventFilter { principal: name, from_ms, ..<_>::default() };
     search.for_each_event(filter, |event| usage.add(event)).await?;
     if usage.rights.is_empty() {
         return Err(C::refusal(format!(

@@ -12,6 +12,7 @@ pub mod credentials;
 pub mod csv;
 pub mod denials;
 pub mod effective_access;
+pub mod event_search;
 pub mod exposure;
 pub mod grants;
 pub mod history;

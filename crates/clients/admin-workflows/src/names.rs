@@ -110,7 +110,8 @@ pub async fn find_principal<C: Calls>(calls: &C, name: &str) -> Result<Option<Us
 ///
 /// # Errors
 ///
-/// Fails if a call does, or if a user with this name was deleted and `reuses_name` is false.
+/// Fails if a call does, if only a role has this name, or if a user with this name was deleted and
+/// `reuses_name` is false.
 pub async fn find_principal_unless_deleted<C: Calls>(
     calls: &C,
     name: &str,
@@ -123,6 +124,11 @@ pub async fn find_principal_unless_deleted<C: Calls>(
         Err(error) if !reuses_name && C::metadata(&error, "deleted").is_some() => {
             Err(C::refusal(deleted_name_message("user", name)))
         }
+        // Events print a role's name like a user's, so people give it where they mean the role.
+        Err(error) if C::metadata(&error, "is_role").is_some() => Err(C::refusal(format!(
+            "{name} is a role: write role/{name} if you mean it. For a user with the same name, run \
+             `strongroom user create {name}` first"
+        ))),
         response => Ok(found::<C, _>(response)?.and_then(|it| it.user)),
     }
 }
@@ -137,21 +143,45 @@ pub fn deleted_name_message(kind: &str, name: &str) -> String {
     )
 }
 
-/// For an audit search without results, returns a message if the key or principal in its filter
-/// does not currently exist.
-pub async fn describe_unknown_filter_name<C: Calls>(
+/// Returns the name of a user with its prefix, so that a search leaves out a role with that name.
+/// Other names stay as they are.
+#[must_use]
+pub(crate) fn with_user_prefix(name: &str) -> String {
+    let is_bare = strongroom_base::fields::check_principal_name(name).is_ok();
+    if is_bare { format!("user/{name}") } else { name.to_owned() }
+}
+
+/// Converts a name as events print it to that of the one user or role that a report is about. A
+/// session stands for its role. A name without a prefix means a role only if no user ever had it.
+///
+/// # Errors
+///
+/// Fails if a call does, or if no user or role ever had the name.
+pub(crate) async fn searched_principal<C: Calls>(
     calls: &C,
-    filter: &EventFilter,
-) -> Option<String> {
-    let calls = &Optional(calls);
-    let (key_id, user) = (filter.key_id.clone(), &filter.principal);
-    if !key_id.is_empty()
-        && matches!(found::<C, _>(calls.call(DescribeKeyRequest { key_id }).await), Ok(None))
-    {
-        return Some(format!("there is no key {}", filter.key_id));
+    name: &str,
+) -> Result<String, C::Error> {
+    let candidates = match strongroom_base::fields::split_role_and_session(name) {
+        Some((role, _)) => vec![format!("role/{role}")],
+        None if with_user_prefix(name) != name => vec![name.to_owned(), format!("role/{name}")],
+        None if ["user/", "role/", "arn:"].iter().any(|prefix| name.starts_with(prefix))
+            || name.parse::<strongroom_base::PrincipalId>().is_ok() =>
+        {
+            vec![name.to_owned()]
+        }
+        None => Vec::new(),
+    };
+    for candidate in candidates {
+        // A search of an empty period only resolves the name, and needs no further right.
+        let principal = with_user_prefix(&candidate);
+        let filter = EventFilter { principal, to_ms: 1, without_archive: true, ..<_>::default() };
+        let request = ListEventsRequest { filter: Some(filter), limit: 1, ..<_>::default() };
+        let page = found::<C, _>(calls.call(request).await)?;
+        if page.is_some_and(|page| page.names.is_none_or(|names| names.unconfirmed.is_empty())) {
+            return Ok(candidate);
+        }
     }
-    let is_unknown = !user.is_empty() && matches!(find_principal(calls, user).await, Ok(None));
-    is_unknown.then(|| format!("there is no user or role {user}"))
+    Err(C::refusal(format!("there is no user or role {name}")))
 }
 
 /// The first alias of each of some keys, without `alias/`, for labelling them in output.

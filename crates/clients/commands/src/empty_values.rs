@@ -10,7 +10,10 @@ use clap::{ArgMatches, Command, error::ErrorKind, parser::ValueSource};
 const RESTRICTING_ARGUMENTS: &[(&str, &[&str])] = &[
     ("audit feed create", &["key_id"]),
     ("audit feed update", &["key_id", "destination"]),
+    ("audit list", &["key_id"]),
     ("audit proof", &["request_id"]),
+    ("audit stats", &["key_id"]),
+    ("audit tail", &["key_id"]),
     ("decrypt", &["key_id"]),
     ("group create", &["path"]),
     ("key delete-material", &["material_id"]),

@@ -34,6 +34,10 @@ pub mod transit;
 #[derive(Clone, Copy, Debug)]
 pub struct ConsoleLogin;
 
+/// A response extension that marks a download of the console, which is sent while it is being made.
+#[derive(Clone, Copy, Debug)]
+pub struct StreamedResponse;
+
 /// A request extension for an in-process `WhoAmI` call, with which the console finds out which
 /// operations the caller may never perform and should not be offered.
 #[derive(Clone, Debug, Default)]

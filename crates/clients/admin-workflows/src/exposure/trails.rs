@@ -31,7 +31,7 @@ impl CredentialTrail {
     pub(super) fn event_filter(&self) -> EventFilter {
         let credential = self.credentials.first().filter(|_| self.principal.is_empty());
         EventFilter {
-            principal: self.principal.clone(),
+            principal: crate::names::with_user_prefix(&self.principal),
             credential: credential.cloned().unwrap_or_default(),
             from_ms: self.from_ms,
             ..<_>::default()

@@ -4,16 +4,13 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 use strongroom_client::{
     limits,
-    proto::{
-        AliasListEntry, CreateAliasRequest, DeleteAliasRequest, ListAliasesRequest,
-        UpdateAliasRequest,
-    },
+    proto::{CreateAliasRequest, DeleteAliasRequest, ListAliasesRequest, UpdateAliasRequest},
 };
 
 use crate::{
     commands::EXIT_SUCCESS,
     connect::CommandSession,
-    output::{CellTone, Output, printable},
+    output::{CellTone, Output, list::ListPrinter, printable},
     progress::{await_change, with_spinner},
     times::time_text,
     views,
@@ -130,8 +127,17 @@ fn print_deleted_alias(output: Output, alias_name: &str) -> anyhow::Result<()> {
 
 /// Runs `strongroom alias list`: fetches one page of aliases, or all with `--all`, and prints them.
 async fn list_aliases(args: ListArgs, session: &CommandSession) -> anyhow::Result<()> {
+    /// The fields that follow the aliases in the JSON output of `strongroom alias list`.
+    #[derive(Serialize)]
+    struct Continuation<'a> {
+        /// The `--marker` with which the list of aliases continues, or empty after the last page.
+        next_marker: &'a str,
+        /// Whether there are more aliases after this page.
+        truncated: bool,
+    }
     let CommandSession { client, output, .. } = session;
-    let (mut aliases, mut marker) = (Vec::new(), args.marker);
+    let mut list = ListPrinter::new(*output, "aliases", &["ALIAS", "KEY ID", "UPDATED"]);
+    let mut marker = args.marker;
     loop {
         let key_id = args.key_id.clone();
         let prefix =
@@ -139,46 +145,21 @@ async fn list_aliases(args: ListArgs, session: &CommandSession) -> anyhow::Resul
         let request =
             ListAliasesRequest { key_id, limit: args.limit, marker, alias_prefix: prefix };
         let page = with_spinner(*output, "listing aliases", client.list_aliases(request)).await?;
-        aliases.extend(page.aliases);
+        list.print_page(&page.aliases, views::AliasListEntryView::from, |alias| {
+            [
+                output.cell(&alias.alias_name, CellTone::Plain),
+                output.cell(&alias.target_key_id, CellTone::Plain),
+                output.cell(time_text(alias.last_updated_ms), CellTone::Faint),
+            ]
+        })?;
         marker = page.next_marker;
         if !args.all || marker.is_empty() {
             break;
         }
     }
-    print_aliases(*output, &aliases, &marker)
-}
-
-/// Prints aliases as a table or as JSON, with the marker from which the list continues.
-fn print_aliases(
-    output: Output,
-    aliases: &[AliasListEntry],
-    next_marker: &str,
-) -> anyhow::Result<()> {
-    /// The JSON output of `strongroom alias list`.
-    #[derive(Serialize)]
-    struct AliasPageView<'a> {
-        aliases: Vec<views::AliasListEntryView<'a>>,
-        /// The `--marker` with which the list of aliases continues, or empty after the last page.
-        next_marker: &'a str,
-        /// Whether there are more aliases after this page.
-        truncated: bool,
-    }
-    if output.is_json() {
-        let truncated = !next_marker.is_empty();
-        let aliases = aliases.iter().map(Into::into).collect();
-        return output.json(&AliasPageView { aliases, next_marker, truncated });
-    }
-    let mut table = output.table(["ALIAS", "KEY ID", "UPDATED"]);
-    for alias in aliases {
-        table.add_row([
-            output.cell(&alias.alias_name, CellTone::Plain),
-            output.cell(&alias.target_key_id, CellTone::Plain),
-            output.cell(time_text(alias.last_updated_ms), CellTone::Faint),
-        ]);
-    }
-    output.show(&table)?;
-    if !next_marker.is_empty() {
-        eprintln!("There are more: use --all, or --marker {}", printable(next_marker));
+    list.finish_with(&Continuation { next_marker: &marker, truncated: !marker.is_empty() })?;
+    if !marker.is_empty() && !output.is_json() {
+        eprintln!("There are more: use --all, or --marker {}", printable(&marker));
     }
     Ok(())
 }

@@ -4,6 +4,7 @@
 mod explain;
 mod exposure;
 mod feeds;
+mod list;
 mod proofs;
 mod reports;
 pub(crate) mod retention;
@@ -19,12 +20,14 @@ use std::{
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
-use serde::Serialize;
-use strongroom_admin_workflows::{csv, events, names};
+use strongroom_admin_workflows::{
+    event_search::{self, UnconfirmedNames},
+    events,
+};
 use strongroom_audit_export::JsonEvent;
 use strongroom_client::{
-    EventTail, limits,
-    proto::{AuditGap, Event, EventFilter, ListEventsRequest},
+    EventTail,
+    proto::{AuditGap, Event, EventFilter, Tag},
 };
 
 pub(crate) use self::proofs::verify;
@@ -45,7 +48,7 @@ const REQUEST_BYTES_SHOWN: usize = 120;
 #[derive(Subcommand)]
 pub(crate) enum AuditCommand {
     /// List events, newest first
-    List(ListArgs),
+    List(list::ListArgs),
     /// Explain why a request was denied, and how to allow it
     Explain {
         /// Id of the request, from its error message [default: the latest denial]
@@ -86,10 +89,10 @@ pub(crate) enum AuditCommand {
 
 #[derive(Args)]
 struct EventFilterArgs {
-    /// Only events of this key: id, alias, or ARN
-    #[arg(long, value_name = "KEY", default_value = "")]
-    key_id: String,
-    /// Only events of this user or role: name or id
+    /// Only events of this key, and nothing about other keys: id, alias, or ARN. May be repeated
+    #[arg(long, value_name = "KEY", value_delimiter = ',')]
+    key_id: Vec<String>,
+    /// Only events of this caller: a user or role, role/ROLE/SESSION, certificate/NAME, or "the cluster"
     #[arg(long = "user", value_name = "NAME", default_value = "")]
     principal: String,
     /// Only events of this operation, for example GenerateDataKey. May be repeated to match any of
@@ -125,8 +128,12 @@ fn parse_context_pair(text: &str) -> Result<(String, String), &'static str> {
     text.split_once('=').map(|(key, value)| (key.into(), value.into())).ok_or("give KEY=VALUE")
 }
 
-#[derive(Args)]
-struct TimeRangeArgs {
+/// The filters that apply only to past events, and so not to `audit tail`.
+#[derive(Args, Default)]
+struct HistoryFilterArgs {
+    /// Like --key-id for each key that has this tag, or had it when it was deleted
+    #[arg(long, value_name = "KEY=VALUE", value_parser = event_search::parse_tag)]
+    tag: Option<Tag>,
     /// Only events from this time on: a timestamp like 2026-11-23T18:00:00Z, a date in UTC like
     /// 2026-11-23, today, yesterday, or a duration ago like 1h or 7d
     #[arg(long, value_name = "TIME", value_parser = parse_point_in_time)]
@@ -156,40 +163,6 @@ enum KindArg {
 
 #[derive(Args)]
 #[command(after_help = "\
-Examples:
-  strongroom audit list --since 1h --outcome refused
-  strongroom audit list --key-id orders --operation Decrypt,ReEncrypt \\
-      --since yesterday --until today --all --csv > decryptions.csv")]
-// The quickstart of version 0.12.0 shows `--principal`.
-#[command(mut_arg("principal", |argument| argument.alias("principal")))]
-pub(crate) struct ListArgs {
-    #[command(flatten)]
-    filter: EventFilterArgs,
-    #[command(flatten)]
-    times: TimeRangeArgs,
-    /// Only events that signed this file, or a digest like sha256:HEX; see `key record-digests`
-    #[arg(long, value_name = "FILE")]
-    signed: Option<std::path::PathBuf>,
-    /// Print CSV for a spreadsheet
-    #[arg(long)]
-    csv: bool,
-    /// Maximum number of events
-    #[arg(long, value_name = "N", default_value_t = 50,
-        value_parser = clap::value_parser!(u32).range(1..))]
-    limit: u32,
-    /// List all matching events
-    #[arg(long, conflicts_with_all = ["limit", "page_token"])]
-    all: bool,
-    /// List the oldest events first
-    #[arg(long)]
-    ascending: bool,
-    /// Continue with the token that the previous page printed. Give the same filters again
-    #[arg(long, value_name = "TOKEN", default_value = "")]
-    page_token: String,
-}
-
-#[derive(Args)]
-#[command(after_help = "\
 With --output json, each event is one line. To continue after an interruption, use --from with the
 sequence number after the last one that you have.
 
@@ -208,12 +181,15 @@ pub(crate) struct TailArgs {
 }
 
 impl EventFilterArgs {
-    /// Converts the command's flags and time range to the API's filter for audit events.
-    fn into_event_filter(
-        self,
-        since: Option<PointInTime>,
-        until: Option<PointInTime>,
-    ) -> EventFilter {
+    /// Converts the command's flags to the API's filter for audit events.
+    fn into_event_filter(self, history: HistoryFilterArgs) -> EventFilter {
+        let HistoryFilterArgs { tag, since, until } = history;
+        if self.principal.contains('#') {
+            eprintln!(
+                "note: a subject is named only by the events of its sign-ins. `strongroom audit exposure \
+                 --user PROVIDER#SUBJECT` also shows what its sessions did"
+            );
+        }
         let outcome = match self.outcome {
             None => "",
             Some(OutcomeArg::Success) => "success",
@@ -226,8 +202,7 @@ impl EventFilterArgs {
             Some(KindArg::Administration) => "administration",
             Some(KindArg::Ceremony) => "ceremony",
         };
-        EventFilter {
-            key_id: self.key_id,
+        let filter = EventFilter {
             principal: self.principal,
             operations: self.operation,
             outcome: outcome.to_owned(),
@@ -237,11 +212,11 @@ impl EventFilterArgs {
             request_id: self.request_id.unwrap_or_default(),
             source_address: self.source_address.map(|it| it.to_string()).unwrap_or_default(),
             encryption_context: self.context.into_iter().collect(),
-            without_archive: false,
-            message_digests: Vec::new(),
             credential: self.credential.unwrap_or_default(),
             lost_history: self.lost_history.unwrap_or_default(),
-        }
+            ..<_>::default()
+        };
+        event_search::with_keys(filter, &self.key_id, tag)
     }
 }
 
@@ -252,7 +227,7 @@ pub(crate) async fn run(
     environment: &Environment,
 ) -> anyhow::Result<u8> {
     match command {
-        AuditCommand::List(args) => list_audit_events(args, &session).await?,
+        AuditCommand::List(args) => list::run(args, &session).await?,
         AuditCommand::Explain { request_id, user, key_id } => {
             explain::run(request_id, user, key_id, &session).await?
         }
@@ -273,96 +248,6 @@ pub(crate) async fn run(
         AuditCommand::Watch(args) => return watch::run(&args, &session).await,
     }
     Ok(EXIT_SUCCESS)
-}
-
-/// Runs `strongroom audit list`: searches the audit log, and prints the events as a table, JSON or
-/// CSV.
-async fn list_audit_events(args: ListArgs, session: &CommandSession) -> anyhow::Result<()> {
-    /// The JSON output of `strongroom audit list`.
-    #[derive(Serialize)]
-    struct EventPageView<'a> {
-        /// The audit events that match the search.
-        events: Vec<JsonEvent<'a>>,
-        /// The `--page-token` with which the search continues, or empty if there are no more
-        /// events.
-        next_page_token: &'a str,
-        /// `false` if some events that may match could not be searched.
-        complete: bool,
-        /// The restores and forks in the searched part of the log, and where their events can be read.
-        gaps: BTreeSet<String>,
-    }
-    let output = session.output;
-    anyhow::ensure!(!(args.csv && output.is_json()), "choose either --csv or --output json");
-    let wanted = if args.all { usize::MAX } else { args.limit as usize };
-    let mut filter = args.filter.into_event_filter(args.times.since, args.times.until);
-    if let Some(file) = &args.signed {
-        filter.message_digests = signed::candidate_digests(file)?;
-    }
-    let (mut events, mut page_token) = (Vec::new(), args.page_token);
-    let (mut complete, mut gaps) = (true, BTreeSet::new());
-    // A page may contain fewer events than requested, and still be followed by another.
-    loop {
-        let left = wanted - events.len();
-        let request = ListEventsRequest {
-            filter: Some(filter.clone()),
-            limit: u32::try_from(left.min(limits::EVENTS_PAGE_MAX)).unwrap_or(u32::MAX),
-            page_token,
-            ascending: args.ascending,
-        };
-        let page =
-            with_spinner(output, "reading events", event_pages::fetch_page(session, request))
-                .await?;
-        let is_by_request = !filter.request_id.is_empty();
-        warn_of_gaps(&page);
-        if args.signed.is_some() && page.unreadable_events > 0 {
-            eprintln!(
-                "note: only keys with `strongroom key record-digests KEY on` say what they sign"
-            );
-        }
-        complete &= !page.lacks_events
-            && page.unreadable_events == 0
-            && page.lost_histories.is_empty()
-            && page.gaps.is_empty();
-        gaps.extend(page.gaps.into_iter().map(|gap| gap.message));
-        let is_past_request = is_by_request && page.events.is_empty() && !events.is_empty();
-        events.extend(page.events);
-        page_token = page.next_page_token;
-        // Stop searching: the events of one request are close together, and the rest of the log may
-        // be long.
-        if is_past_request && !args.all {
-            page_token.clear();
-        }
-        if page_token.is_empty() || events.len() >= wanted {
-            break;
-        }
-    }
-    if events.is_empty()
-        && !output.is_json()
-        && let Some(warning) = names::describe_unknown_filter_name(session, &filter).await
-    {
-        eprintln!("warning: {}", printable(&warning));
-    }
-    if output.is_json() {
-        let events = events.iter().map(Into::into).collect();
-        return output.json(&EventPageView {
-            events,
-            next_page_token: &page_token,
-            complete,
-            gaps,
-        });
-    }
-    if args.csv {
-        let lines: String = events.iter().map(csv::events::lines).collect();
-        crate::output::write_all([csv::header(&csv::events::COLUMNS), lines].concat().as_bytes())?;
-    } else if output.is_terminal() {
-        terminal::print_events_to_terminal(session, &events).await?;
-    } else {
-        show_event_table(output, &events)?;
-    }
-    if !page_token.is_empty() {
-        eprintln!("There are more: use --all, or --page-token {}", printable(&page_token));
-    }
-    Ok(())
 }
 
 /// Prints a warning for each part of the audit log that the search for this page could not cover.
@@ -399,24 +284,6 @@ fn warn_of_missing_events(lacks_events: bool, gaps: &[AuditGap]) {
             eprintln!("warning: {}", printable(warning));
         }
     }
-}
-
-/// Prints audit events as a table at full width, for output that is not a terminal.
-fn show_event_table(output: Output, events: &[Event]) -> anyhow::Result<()> {
-    let mut table =
-        output.table(["SEQUENCE", "TIME", "OPERATION", "OUTCOME", "PRINCIPAL", "KEY", "DETAIL"]);
-    for event in events {
-        table.add_row([
-            output.cell(event.sequence, CellTone::Plain),
-            output.cell(time_text(event.committed_ms), CellTone::Plain),
-            output.cell(&event.operation, CellTone::Plain),
-            output.cell(outcome_text(event), outcome_tone(event)),
-            output.cell(principal_text(event), CellTone::Plain),
-            output.cell(&event.key_id, CellTone::Plain),
-            output.cell(detail_text(event), CellTone::Faint),
-        ]);
-    }
-    output.show(&table)
 }
 
 /// Returns an audit event's outcome for a table, or the reason if its request failed.
@@ -465,11 +332,11 @@ fn detail_text(event: &Event) -> String {
 /// Runs `strongroom audit tail`: prints audit events in order up to the log's current end, or with
 /// `--follow` until interrupted.
 async fn tail_audit_events(args: TailArgs, session: &CommandSession) -> anyhow::Result<()> {
-    let filter = args.filter.into_event_filter(None, None);
+    let filter = args.filter.into_event_filter(HistoryFilterArgs::default());
     let (mut tail, end) = if args.follow {
         let tail = match args.from {
-            Some(from) => session.client.tail_events(filter, from),
-            None => session.client.tail_new_events(filter),
+            Some(from) => session.client.tail_events(filter.clone(), from),
+            None => session.client.tail_new_events(filter.clone()),
         };
         (tail, None)
     } else {
@@ -484,10 +351,10 @@ async fn tail_audit_events(args: TailArgs, session: &CommandSession) -> anyhow::
         if from >= end {
             return Ok(());
         }
-        (session.client.tail_events(filter, from), Some(end))
+        (session.client.tail_events(filter.clone(), from), Some(end))
     };
     tokio::select! {
-        done = print_tail(&mut tail, end, session.output) => done,
+        done = print_tail(&mut tail, &filter, end, session.output) => done,
         interrupted = tokio::signal::ctrl_c() => interrupted.context("can't await signals"),
     }
 }
@@ -514,14 +381,31 @@ async fn audit_size(session: &CommandSession) -> anyhow::Result<u64> {
 
 /// Prints each audit event from a stream as a line of text or JSON, until the sequence number `end`
 /// if one is given.
-async fn print_tail(tail: &mut EventTail, end: Option<u64>, output: Output) -> anyhow::Result<()> {
+async fn print_tail(
+    tail: &mut EventTail,
+    filter: &EventFilter,
+    end: Option<u64>,
+    output: Output,
+) -> anyhow::Result<()> {
+    let mut unconfirmed = UnconfirmedNames::default();
+    let mut is_first = true;
     loop {
         let part = tail.next().await?;
+        unconfirmed.add_page(filter, part.names.as_ref()).map_err(anyhow::Error::msg)?;
+        // A stream without an end can't fail for such a name, because its event may still come.
+        if std::mem::take(&mut is_first)
+            && end.is_none()
+            && let Some(names) = &part.names
+        {
+            for name in &names.unconfirmed {
+                eprintln!("warning: the cluster can't confirm that {} exists", printable(name));
+            }
+        }
         warn_of_missing_events(part.lacks_events, &part.gaps);
         warn_of_unreadable_events(part.unreadable_events);
         for event in &part.events {
             if end.is_some_and(|end| event.sequence >= end) {
-                return Ok(());
+                break;
             }
             if output.is_json() {
                 output.json_line(&JsonEvent::from(event))?;
@@ -534,7 +418,7 @@ async fn print_tail(tail: &mut EventTail, end: Option<u64>, output: Output) -> a
             end.map_or(0, |end| end.saturating_sub(part.next_sequence)),
         );
         if end.is_some_and(|end| part.next_sequence >= end) {
-            return Ok(());
+            return unconfirmed.message().map_or(Ok(()), |message| Err(anyhow::anyhow!(message)));
         }
     }
 }

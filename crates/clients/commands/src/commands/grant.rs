@@ -19,7 +19,7 @@ use crate::{
     connect::CommandSession,
     context,
     failure::UnfinishedCommand,
-    output::{CellTone, Output, printable},
+    output::{CellTone, list::ListPrinter, printable},
     progress::{await_change, with_spinner},
     removal::report_removal,
     times::time_text,
@@ -136,7 +136,7 @@ pub(crate) async fn run(mut command: GrantCommand, session: CommandSession) -> a
     let CommandSession { client, output, .. } = &session;
     match command {
         GrantCommand::Create(args) => create_grant(args, &session).await?,
-        GrantCommand::List(args) => print_grants(*output, &fetch_grants(args, &session).await?)?,
+        GrantCommand::List(args) => list_grants(args, &session).await?,
         GrantCommand::Revoke(RevokeArgs { key_id, grant_id: Some(grant_id), .. }) => {
             let request = RevokeGrantRequest {
                 key_id: key_id.clone(),
@@ -251,18 +251,13 @@ async fn note_other_team(session: &CommandSession, grantee: &str) {
     }
 }
 
-/// Fetches all pages of the grants on a key, or of the grants that a principal may retire.
-async fn fetch_grants(
-    args: ListArgs,
-    session: &CommandSession,
-) -> anyhow::Result<Vec<GrantListEntry>> {
+/// Lists the grants on a key, or the grants that a principal may retire.
+async fn list_grants(args: ListArgs, session: &CommandSession) -> anyhow::Result<()> {
     if let Some(key_id) = args.key_id {
-        let request = ListGrantsRequest { key_id, ..<_>::default() };
-        return crate::workflows::all_pages(session, "listing grants", request).await;
+        return print_grants(session, ListGrantsRequest { key_id, ..<_>::default() }).await;
     }
     let retiring_principal = args.retirable_by.unwrap_or_default();
-    let request = ListRetirableGrantsRequest { retiring_principal, ..<_>::default() };
-    crate::workflows::all_pages(session, "listing grants", request).await
+    print_grants(session, ListRetirableGrantsRequest { retiring_principal, ..<_>::default() }).await
 }
 
 /// A grant on a key, in the JSON output of the command line.
@@ -302,26 +297,25 @@ impl<'a> From<&'a GrantListEntry> for GrantListItem<'a> {
     }
 }
 
-fn print_grants(output: Output, grants: &[GrantListEntry]) -> anyhow::Result<()> {
-    /// The JSON output of `strongroom grant list`.
-    #[derive(Serialize)]
-    struct GrantListView<'a> {
-        grants: Vec<GrantListItem<'a>>,
+async fn print_grants(
+    session: &CommandSession,
+    request: impl strongroom_admin_workflows::pages::PageRequest<Item = GrantListEntry>,
+) -> anyhow::Result<()> {
+    let output = session.output;
+    let titles = ["GRANT ID", "GRANTEE", "OPERATIONS", "CREATED", "CONTEXT"];
+    let mut list = ListPrinter::new(output, "grants", &titles);
+    let mut pages = crate::workflows::ListPages::new(session, "listing grants", request);
+    while let Some(grants) = pages.next_page().await? {
+        list.print_page(&grants, GrantListItem::from, |grant| {
+            let context = strongroom_admin_workflows::application::constraint(grant);
+            [
+                output.cell(&grant.grant_id, CellTone::Plain),
+                output.cell(&grant.grantee_principal, CellTone::Plain),
+                output.cell(join_or_dash(&grant.operations), CellTone::Plain),
+                output.cell(time_text(grant.created_ms), CellTone::Faint),
+                output.cell(context, CellTone::Plain),
+            ]
+        })?;
     }
-    if output.is_json() {
-        return output
-            .json(&GrantListView { grants: grants.iter().map(GrantListItem::from).collect() });
-    }
-    let mut table = output.table(["GRANT ID", "GRANTEE", "OPERATIONS", "CREATED", "CONTEXT"]);
-    for grant in grants {
-        table.add_row([
-            output.cell(&grant.grant_id, CellTone::Plain),
-            output.cell(&grant.grantee_principal, CellTone::Plain),
-            output.cell(join_or_dash(&grant.operations), CellTone::Plain),
-            output.cell(time_text(grant.created_ms), CellTone::Faint),
-            output
-                .cell(strongroom_admin_workflows::application::constraint(grant), CellTone::Plain),
-        ]);
-    }
-    output.show(&table)
+    list.finish()
 }

@@ -13,11 +13,11 @@ use crate::{
     commands::team::option::{TeamOption, warn_of_prefix},
     commands::{EXIT_SUCCESS, policy::print_success, user},
     connect::CommandSession,
-    output::{CellTone, Output},
+    output::{CellTone, list::ListPrinter},
     progress::{await_change, with_spinner},
     removal::report_removal,
     times::time_text,
-    workflows::all_pages,
+    workflows::{ListPages, all_pages},
 };
 
 #[derive(Subcommand)]
@@ -137,7 +137,7 @@ pub(crate) async fn run(command: GroupCommand, session: CommandSession) -> anyho
             return Ok(EXIT_SUCCESS);
         }
         GroupCommand::List { path_prefix } => {
-            print_user_groups(output, &fetch_all_groups(&session, &path_prefix).await?)?;
+            print_user_groups(&session, path_prefix).await?;
             return Ok(EXIT_SUCCESS);
         }
     };
@@ -147,24 +147,19 @@ pub(crate) async fn run(command: GroupCommand, session: CommandSession) -> anyho
 
 /// Prints a user group's policies and members.
 async fn show_group(session: &CommandSession, name: String) -> anyhow::Result<()> {
-    /// The JSON output of `strongroom group show`: a group of users and its members.
+    /// The field that follows the members in the JSON output of `strongroom group show`.
     #[derive(Serialize)]
     struct GroupDetailsView<'a> {
         group: GroupListItem<'a>,
-        users: Vec<user::UserView<'a>>,
     }
     let CommandSession { client, output, .. } = session;
     let request = GetGroupRequest { group_name: name.clone() };
     let response = with_spinner(*output, "asking", client.get_group(request)).await?;
     let group = response.group.context("the server sent no group")?;
-    let users = user::fetch_all_users(session, &name, "").await?;
-    if output.is_json() {
-        let users = users.iter().map(Into::into).collect();
-        return output.json(&GroupDetailsView { group: (&group).into(), users });
-    }
     output.print_text(format!("policies: {}", join_or_dash(&group.policy_names)))?;
     output.print_text(format!("inline:   {}", join_or_dash(&group.inline_policy_names)))?;
-    user::print_user_table(*output, &users)
+    let members = proto::ListUsersRequest { group_name: name, ..<_>::default() };
+    user::print_user_list(session, members, &GroupDetailsView { group: (&group).into() }).await
 }
 
 /// Joins names with commas, or returns `-` if there are none.
@@ -181,23 +176,20 @@ pub(super) async fn fetch_all_groups(
     all_pages(session, "listing groups", request).await
 }
 
-fn print_user_groups(output: Output, groups: &[proto::Group]) -> anyhow::Result<()> {
-    /// The JSON output of `strongroom group list`.
-    #[derive(Serialize)]
-    struct GroupListView<'a> {
-        groups: Vec<GroupListItem<'a>>,
+async fn print_user_groups(session: &CommandSession, path_prefix: String) -> anyhow::Result<()> {
+    let output = session.output;
+    let mut list = ListPrinter::new(output, "groups", &["GROUP", "MEMBERS", "POLICIES", "CREATED"]);
+    let request = ListGroupsRequest { path_prefix, ..<_>::default() };
+    let mut pages = ListPages::new(session, "listing groups", request);
+    while let Some(groups) = pages.next_page().await? {
+        list.print_page(&groups, GroupListItem::from, |group| {
+            [
+                output.cell(&group.group_name, CellTone::Plain),
+                output.cell(group.members, CellTone::Plain),
+                output.cell(join_or_dash(&group.policy_names), CellTone::Plain),
+                output.cell(time_text(group.created_ms), CellTone::Faint),
+            ]
+        })?;
     }
-    if output.is_json() {
-        return output.json(&GroupListView { groups: groups.iter().map(Into::into).collect() });
-    }
-    let mut table = output.table(["GROUP", "MEMBERS", "POLICIES", "CREATED"]);
-    for group in groups {
-        table.add_row([
-            output.cell(&group.group_name, CellTone::Plain),
-            output.cell(group.members, CellTone::Plain),
-            output.cell(join_or_dash(&group.policy_names), CellTone::Plain),
-            output.cell(time_text(group.created_ms), CellTone::Faint),
-        ]);
-    }
-    output.show(&table)
+    list.finish()
 }

@@ -16,10 +16,10 @@ use crate::{
         policy::{print_success, read_document},
     },
     connect::CommandSession,
-    output::CellTone,
+    output::{CellTone, list::ListPrinter},
     progress::{await_change, with_spinner},
     times::time_text,
-    workflows::all_pages,
+    workflows::{ListPages, all_pages},
 };
 
 #[derive(Subcommand)]
@@ -133,42 +133,36 @@ async fn print_identity_providers(session: &CommandSession) -> anyhow::Result<()
         /// The claims without which a token is refused.
         required_claims: &'a [String],
     }
-    /// The JSON output of `strongroom identity-provider list`.
-    #[derive(Serialize)]
-    struct ProviderListView<'a> {
-        providers: Vec<ProviderListItem<'a>>,
-    }
-    let output = session.output;
-    let providers = fetch_identity_providers(session).await?;
-    if output.is_json() {
-        let providers = providers.iter().map(|provider| ProviderListItem {
+    fn view(provider: &IdentityProvider) -> ProviderListItem<'_> {
+        ProviderListItem {
             url: &provider.url,
             audiences: &provider.audiences,
             keys: &provider.keys,
             ca: &provider.ca,
             created_ms: provider.created_ms,
             required_claims: required_claims_of(provider),
-        });
-        return output.json(&ProviderListView { providers: providers.collect() });
-    }
-    let mut table = output.table(["URL", "AUDIENCES", "KEYS", "CREATED"]);
-    for provider in &providers {
-        if let names @ [_, ..] = required_claims_of(provider) {
-            eprintln!(
-                "note: {} requires the claims {}",
-                provider.url,
-                crate::output::printable(&names.join(", "))
-            );
         }
-        let keys = if provider.keys.is_empty() { "from the URL" } else { "stored" };
-        table.add_row([
-            output.cell(&provider.url, CellTone::Plain),
-            output.cell(join_or_dash(&provider.audiences), CellTone::Plain),
-            output.cell(keys, CellTone::Plain),
-            output.cell(time_text(provider.created_ms), CellTone::Faint),
-        ]);
     }
-    output.show(&table)
+    let output = session.output;
+    let mut list = ListPrinter::new(output, "providers", &["URL", "AUDIENCES", "KEYS", "CREATED"]);
+    let request = ListIdentityProvidersRequest::default();
+    let mut pages = ListPages::new(session, "listing identity providers", request);
+    while let Some(providers) = pages.next_page().await? {
+        list.print_page(&providers, view, |provider| {
+            if let names @ [_, ..] = required_claims_of(provider) {
+                let names = crate::output::printable(&names.join(", "));
+                eprintln!("note: {} requires the claims {names}", provider.url);
+            }
+            let keys = if provider.keys.is_empty() { "from the URL" } else { "stored" };
+            [
+                output.cell(&provider.url, CellTone::Plain),
+                output.cell(join_or_dash(&provider.audiences), CellTone::Plain),
+                output.cell(keys, CellTone::Plain),
+                output.cell(time_text(provider.created_ms), CellTone::Faint),
+            ]
+        })?;
+    }
+    list.finish()
 }
 
 /// Returns the claims without which the provider's tokens are refused.

@@ -13,9 +13,10 @@ use strongroom_client::proto::{
 use crate::{
     commands::EXIT_SUCCESS,
     connect::CommandSession,
-    output::{CellTone, Output},
+    output::{CellTone, Output, list::ListPrinter},
     progress::await_change,
     times::time_text,
+    workflows::{ListPages, all_pages},
 };
 
 #[derive(Subcommand)]
@@ -62,11 +63,7 @@ pub(crate) async fn run(command: KmipCommand, session: CommandSession) -> anyhow
             return client::create_kmip_client(&args, &session).await.map(|()| EXIT_SUCCESS);
         }
         KmipCommand::List { user } => {
-            return print_kmip_objects(
-                session.output,
-                &fetch_all_kmip_objects(&session, &user).await?,
-            )
-            .map(|()| EXIT_SUCCESS);
+            return list_kmip_objects(&session, &user).await.map(|()| EXIT_SUCCESS);
         }
         KmipCommand::Disable(args) => (args, KmipChange::Disable),
         KmipCommand::Enable(args) => (args, KmipChange::Enable),
@@ -77,7 +74,7 @@ pub(crate) async fn run(command: KmipCommand, session: CommandSession) -> anyhow
             (object, KmipChange::GiveName)
         }
     };
-    let mut found = fetch_all_kmip_objects(&session, &args.user).await?;
+    let mut found = all_pages(&session, "listing objects", list_request(&args.user)).await?;
     // Match ids before names, because a client can name one object after the id of another.
     let has_id = |it: &KmipObject| it.object_id.eq_ignore_ascii_case(&args.object);
     if found.iter().any(has_id) {
@@ -107,7 +104,9 @@ pub(crate) async fn run(command: KmipCommand, session: CommandSession) -> anyhow
         session.client.update_kmip_object(request),
     )
     .await?;
-    print_kmip_objects(session.output, changed.object.as_slice())?;
+    let mut list = ListPrinter::new(session.output, "objects", &TITLES);
+    print_kmip_objects(&mut list, session.output, changed.object.as_slice())?;
+    list.finish()?;
     if change == KmipChange::CancelDeletion && !session.output.is_json() {
         eprintln!("Its client can use it after `strongroom kmip enable {}`.", found[0].object_id);
     }
@@ -125,42 +124,50 @@ fn is_candidate_for(object: &KmipObject, change: KmipChange) -> bool {
     }
 }
 
-async fn fetch_all_kmip_objects(
-    session: &CommandSession,
-    user: &str,
-) -> anyhow::Result<Vec<KmipObject>> {
-    let request = ListKmipObjectsRequest { user: user.to_owned(), limit: 400, ..<_>::default() };
-    let mut objects = crate::workflows::all_pages(session, "listing objects", request).await?;
-    objects.sort_by(|one, other| (&one.user, one.created_ms).cmp(&(&other.user, other.created_ms)));
-    Ok(objects)
+const TITLES: [&str; 6] = ["ID", "USER", "NAMES", "KIND", "STATE", "CREATED"];
+
+fn list_request(user: &str) -> ListKmipObjectsRequest {
+    ListKmipObjectsRequest { user: user.to_owned(), limit: 400, ..<_>::default() }
 }
 
-fn print_kmip_objects(output: Output, objects: &[KmipObject]) -> anyhow::Result<()> {
-    if output.is_json() {
-        let view = |it: &KmipObject| {
-            json!({
-                "object_id": it.object_id, "user": it.user, "names": it.names, "kind": it.kind, "state": it.state,
-                "disabled": it.disabled, "created_ms": it.created_ms, "deletion_ms": it.deletion_ms,
-                "withdrawn": it.withdrawn, "restoration": it.restoration.as_ref().map(crate::views::key_restoration_json),
-            })
-        };
-        return output.json(&json!({ "objects": Vec::from_iter(objects.iter().map(view)) }));
+async fn list_kmip_objects(session: &CommandSession, user: &str) -> anyhow::Result<()> {
+    let mut list = ListPrinter::new(session.output, "objects", &TITLES);
+    let mut pages = ListPages::new(session, "listing objects", list_request(user));
+    while let Some(mut objects) = pages.next_page().await? {
+        objects.sort_by_cached_key(|object| (object.user.clone(), object.created_ms));
+        print_kmip_objects(&mut list, session.output, &objects)?;
     }
-    let mut table = output.table(["ID", "USER", "NAMES", "KIND", "STATE", "CREATED"]);
-    for it in objects {
-        let cells = [
-            it.object_id.clone(),
-            it.user.clone(),
-            it.names.join(", "),
-            it.kind.clone(),
-            state(it, time_text),
-            time_text(it.created_ms),
-        ];
-        table.add_row(cells.map(|text| output.cell(text, CellTone::Plain)));
-        if let Some(restoration) = &it.restoration {
+    list.finish()
+}
+
+fn print_kmip_objects(
+    list: &mut ListPrinter,
+    output: Output,
+    objects: &[KmipObject],
+) -> anyhow::Result<()> {
+    let view = |it: &KmipObject| {
+        json!({
+            "object_id": it.object_id, "user": it.user, "names": it.names, "kind": it.kind, "state": it.state,
+            "disabled": it.disabled, "created_ms": it.created_ms, "deletion_ms": it.deletion_ms,
+            "withdrawn": it.withdrawn, "restoration": it.restoration.as_ref().map(crate::views::key_restoration_json),
+        })
+    };
+    list.print_page(objects, view, |object| {
+        if let Some(restoration) = &object.restoration {
             let trust = if restoration.verified { "verified" } else { "not verified" };
-            eprintln!("note: {} was restored from {} ({trust})", it.object_id, restoration.source);
+            eprintln!(
+                "note: {} was restored from {} ({trust})",
+                object.object_id, restoration.source
+            );
         }
-    }
-    output.show(&table)
+        let cells = [
+            object.object_id.clone(),
+            object.user.clone(),
+            object.names.join(", "),
+            object.kind.clone(),
+            state(object, time_text),
+            time_text(object.created_ms),
+        ];
+        cells.map(|text| output.cell(text, CellTone::Plain))
+    })
 }

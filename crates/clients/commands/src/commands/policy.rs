@@ -33,11 +33,11 @@ use crate::{
     },
     connect::CommandSession,
     files,
-    output::{CellTone, Output, printable},
+    output::{CellTone, Output, list::ListPrinter, printable},
     progress::{await_change, with_spinner},
     removal::report_removal,
     times::{PointInTime, parse_point_in_time, time_text},
-    workflows::all_pages,
+    workflows::{ListPages, all_pages},
 };
 
 /// The maximum size of a policy file.
@@ -435,28 +435,24 @@ impl<'a> From<&'a proto::Policy> for ManagedPolicyView<'a> {
 }
 
 async fn print_policy_list(session: &CommandSession, path_prefix: &str) -> anyhow::Result<()> {
-    /// The JSON output of `strongroom policy list`.
-    #[derive(Serialize)]
-    struct PolicyListView<'a> {
-        policies: Vec<ManagedPolicyView<'a>>,
+    let output = session.output;
+    let titles = ["POLICY", "USERS AND GROUPS", "UPDATED", "DESCRIPTION"];
+    let mut list = ListPrinter::new(output, "policies", &titles);
+    let request = ListPoliciesRequest { path_prefix: path_prefix.to_owned(), ..<_>::default() };
+    let mut pages = ListPages::new(session, "listing policies", request);
+    while let Some(policies) = pages.next_page().await? {
+        list.print_page(&policies, ManagedPolicyView::from, |policy| {
+            let is_own = policy.created_ms > 0;
+            let text = |text: String| if is_own { text } else { "-".to_owned() };
+            [
+                output.cell(&policy.policy_name, CellTone::Plain),
+                output.cell(text(policy.attachments.to_string()), CellTone::Plain),
+                output.cell(text(time_text(policy.updated_ms)), CellTone::Faint),
+                output.cell(&policy.description, CellTone::Faint),
+            ]
+        })?;
     }
-    let (output, policies) = (session.output, fetch_all_policies(session, path_prefix).await?);
-    if output.is_json() {
-        return output
-            .json(&PolicyListView { policies: policies.iter().map(Into::into).collect() });
-    }
-    let mut table = output.table(["POLICY", "USERS AND GROUPS", "UPDATED", "DESCRIPTION"]);
-    for policy in &policies {
-        let is_own = policy.created_ms > 0;
-        let text = |text: String| if is_own { text } else { "-".to_owned() };
-        table.add_row([
-            output.cell(&policy.policy_name, CellTone::Plain),
-            output.cell(text(policy.attachments.to_string()), CellTone::Plain),
-            output.cell(text(time_text(policy.updated_ms).to_string()), CellTone::Faint),
-            output.cell(&policy.description, CellTone::Faint),
-        ]);
-    }
-    output.show(&table)
+    list.finish()
 }
 
 /// Fetches every managed IAM policy whose path starts with `path_prefix`.

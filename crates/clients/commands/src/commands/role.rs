@@ -28,12 +28,12 @@ use crate::{
     connect::CommandSession,
     files::{self, FilePrivacy},
     names::{self, RoleArg},
-    output::{CellTone, Output},
+    output::{CellTone, Output, list::ListPrinter},
     progress::{await_change, with_spinner},
     removal::report_removal,
     result_files::ResultFiles,
     times::{span_seconds, time_text},
-    workflows::all_pages,
+    workflows::{ListPages, all_pages},
 };
 
 #[derive(Subcommand)]
@@ -327,26 +327,23 @@ async fn print_iam_role(session: &CommandSession, role: &proto::IamRole) -> anyh
 }
 
 async fn print_iam_role_list(session: &CommandSession, path_prefix: &str) -> anyhow::Result<()> {
-    /// The JSON output of `strongroom role list`.
-    #[derive(Serialize)]
-    struct RoleListView<'a> {
-        roles: Vec<IamRoleView<'a>>,
+    let output = session.output;
+    let titles = ["ROLE", "POLICIES", "LONGEST SESSION", "DESCRIPTION"];
+    let mut list = ListPrinter::new(output, "roles", &titles);
+    let request = ListRolesRequest { path_prefix: path_prefix.to_owned(), ..<_>::default() };
+    let mut pages = ListPages::new(session, "listing roles", request);
+    while let Some(roles) = pages.next_page().await? {
+        let roles: Vec<_> = roles.iter().filter_map(iam_role_view).collect();
+        list.print_page(&roles, std::convert::identity, |role| {
+            [
+                output.cell(role.role_name, CellTone::Plain),
+                output.cell(join_or_dash(role.policy_names), CellTone::Plain),
+                output.cell(format!("{} s", role.max_session_seconds), CellTone::Plain),
+                output.cell(role.description, CellTone::Faint),
+            ]
+        })?;
     }
-    let (output, roles) = (session.output, fetch_all_roles(session, path_prefix).await?);
-    let roles: Vec<_> = roles.iter().filter_map(iam_role_view).collect();
-    if output.is_json() {
-        return output.json(&RoleListView { roles });
-    }
-    let mut table = output.table(["ROLE", "POLICIES", "LONGEST SESSION", "DESCRIPTION"]);
-    for role in &roles {
-        table.add_row([
-            output.cell(role.role_name, CellTone::Plain),
-            output.cell(join_or_dash(role.policy_names), CellTone::Plain),
-            output.cell(format!("{} s", role.max_session_seconds), CellTone::Plain),
-            output.cell(role.description, CellTone::Faint),
-        ]);
-    }
-    output.show(&table)
+    list.finish()
 }
 
 /// Fetches every IAM role whose path starts with `path_prefix`.

@@ -21,7 +21,7 @@ use crate::{
     connect::CommandSession,
     files::{self, FilePrivacy},
     names::{self, RoleArg},
-    output::{CellTone, Output, printable},
+    output::{CellTone, Output, list::ListPrinter, printable},
     progress::with_spinner,
     removal::report_removal,
     result_files::ResultFiles,
@@ -277,58 +277,60 @@ fn print_created_token(
 }
 
 async fn list_tokens(args: ListArgs, session: &CommandSession) -> anyhow::Result<()> {
-    /// The JSON output of `strongroom token list`.
-    #[derive(Serialize)]
-    struct TokenPageView<'a> {
-        tokens: Vec<views::TokenMetadataView<'a>>,
-        /// The `--marker` that lists the next page of tokens. Empty on the last page.
-        next_marker: &'a str,
-    }
     let output = session.output;
-    let (mut tokens, mut marker) = (Vec::new(), args.marker);
+    let mut list = ListPrinter::new(output, "tokens", &TOKEN_TITLES);
+    let mut marker = args.marker;
     loop {
         if let Some(name) = &args.user {
             let user = crate::workflows::fetch_principal(session, name).await?;
-            tokens = strongroom_admin_workflows::credentials::tokens(session, &user).await?;
+            let tokens = strongroom_admin_workflows::credentials::tokens(session, &user).await?;
+            print_token_page(&mut list, output, &tokens)?;
             break;
         }
         let request = ListTokensRequest { limit: args.limit, marker };
         let page =
             with_spinner(output, "listing tokens", session.client.list_tokens(request)).await?;
-        tokens.extend(page.tokens);
+        print_token_page(&mut list, output, &page.tokens)?;
         marker = page.next_marker;
         if !args.all || marker.is_empty() {
             break;
         }
     }
-    if output.is_json() {
-        let tokens = tokens.iter().map(Into::into).collect();
-        return output.json(&TokenPageView { tokens, next_marker: &marker });
-    }
-    print_token_table(output, &tokens)?;
-    if !marker.is_empty() {
+    list.finish_with(&serde_json::json!({ "next_marker": marker }))?;
+    if !marker.is_empty() && !output.is_json() {
         eprintln!("There are more: use --all, or --marker {}", printable(&marker));
     }
     Ok(())
 }
 
+const TOKEN_TITLES: [&str; 6] = ["TOKEN ID", "PRINCIPAL", "ROLE", "CREATED", "EXPIRES", "VALID"];
+
+/// Prints tokens as a table. The output must not be JSON.
 pub(super) fn print_token_table(output: Output, tokens: &[TokenMetadata]) -> anyhow::Result<()> {
-    let mut table = output.table(["TOKEN ID", "PRINCIPAL", "ROLE", "CREATED", "EXPIRES", "VALID"]);
-    for token in tokens {
+    let mut list = ListPrinter::new(output, "tokens", &TOKEN_TITLES);
+    print_token_page(&mut list, output, tokens)?;
+    list.finish()
+}
+
+fn print_token_page(
+    list: &mut ListPrinter,
+    output: Output,
+    tokens: &[TokenMetadata],
+) -> anyhow::Result<()> {
+    list.print_page(tokens, views::TokenMetadataView::from, |token| {
         let valid = match token.valid {
             true => output.cell("yes", CellTone::Good),
             false => output.cell("no", CellTone::Bad),
         };
-        table.add_row([
+        [
             output.cell(&token.token_id, CellTone::Plain),
             output.cell(&token.principal_name, CellTone::Plain),
             output.cell(names::fixed_role_name(token.role), CellTone::Plain),
             output.cell(time_text(token.created_ms), CellTone::Plain),
             output.cell(time_text(token.expires_ms), CellTone::Plain),
             valid,
-        ]);
-    }
-    output.show(&table)
+        ]
+    })
 }
 
 /// Runs `token revoke`: revokes one token by its id, or all tokens of a user or fixed role.

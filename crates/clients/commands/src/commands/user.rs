@@ -26,7 +26,7 @@ use crate::{
     },
     connect::CommandSession,
     names,
-    output::{CellTone, Output},
+    output::{CellTone, list::ListPrinter},
     progress::{await_change, with_spinner},
     removal::report_removal,
     times::time_text,
@@ -250,7 +250,7 @@ pub(crate) async fn run(command: UserCommand, session: CommandSession) -> anyhow
                 path_prefix,
                 ..<_>::default()
             };
-            print_user_list(output, &fetch_matching_users(&session, &filter).await?)?;
+            print_user_list(&session, filter, &serde_json::Map::new()).await?;
         }
         UserCommand::Tag { user, tags } => {
             let request = TagUserRequest { principal: user.clone(), tags };
@@ -403,31 +403,27 @@ pub(super) async fn fetch_matching_users(
     workflows::all_pages(session, "listing users", filter.clone()).await
 }
 
-fn print_user_list(output: Output, users: &[proto::User]) -> anyhow::Result<()> {
-    /// The JSON output of `strongroom user list`.
-    #[derive(Serialize)]
-    struct UserListView<'a> {
-        users: Vec<UserView<'a>>,
+/// Prints the users that match a filter. In JSON, the fields of `further_fields` follow them.
+pub(super) async fn print_user_list(
+    session: &CommandSession,
+    filter: ListUsersRequest,
+    further_fields: &impl Serialize,
+) -> anyhow::Result<()> {
+    let output = session.output;
+    let mut list = ListPrinter::new(output, "users", &["USER", "ROLES", "POLICIES", "GROUPS"]);
+    let mut pages = workflows::ListPages::new(session, "listing users", filter);
+    while let Some(users) = pages.next_page().await? {
+        list.print_page(&users, UserView::from, |user| {
+            if user.locked {
+                eprintln!("note: {} is locked out", crate::output::printable(&user.principal_name));
+            }
+            [
+                output.cell(&user.principal_name, CellTone::Plain),
+                output.cell(fixed_roles_text(user), CellTone::Plain),
+                output.cell(join_or_dash(&user.policy_names), CellTone::Plain),
+                output.cell(join_or_dash(&user.group_names), CellTone::Plain),
+            ]
+        })?;
     }
-    if output.is_json() {
-        return output.json(&UserListView { users: users.iter().map(Into::into).collect() });
-    }
-    print_user_table(output, users)
-}
-
-/// Prints users as a table.
-pub(super) fn print_user_table(output: Output, users: &[proto::User]) -> anyhow::Result<()> {
-    let mut table = output.table(["USER", "ROLES", "POLICIES", "GROUPS"]);
-    for user in users {
-        if user.locked {
-            eprintln!("note: {} is locked out", crate::output::printable(&user.principal_name));
-        }
-        table.add_row([
-            output.cell(&user.principal_name, CellTone::Plain),
-            output.cell(fixed_roles_text(user), CellTone::Plain),
-            output.cell(join_or_dash(&user.policy_names), CellTone::Plain),
-            output.cell(join_or_dash(&user.group_names), CellTone::Plain),
-        ]);
-    }
-    output.show(&table)
+    list.finish_with(further_fields)
 }

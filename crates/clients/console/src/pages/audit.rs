@@ -4,6 +4,7 @@
 //! The browser checks the proof itself: it computes the Merkle root from the audit record, and
 //! compares it with the roots that the nodes report.
 
+mod export;
 mod query;
 
 use std::{
@@ -18,19 +19,19 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use data_encoding::HEXLOWER;
-use http::{Uri, header};
+use http::Uri;
 use serde::Serialize;
 use strongroom_admin_workflows::{
-    csv,
     denials::{self, DenialExplanation},
+    event_search::EventSearch,
     events,
     names::{self, Aliases},
 };
 use strongroom_wire::v1::{
-    Event, EventFilter, GetEventProofRequest, ListEventsRequest, ListEventsResponse,
-    NodeStatusRequest,
+    Event, EventFilter, GetEventProofRequest, ListEventsResponse, NodeStatusRequest,
 };
 
+pub(crate) use self::export::export;
 use self::query::AuditPageQuery;
 use crate::{
     api::ConsoleApiClient,
@@ -44,15 +45,10 @@ use crate::{
 
 /// How long a page searches before it shows what it has found.
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(3);
-/// The maximum size in bytes and the maximum duration of a CSV export. The command line has neither
-/// limit.
-const EXPORT_MAX: (usize, Duration) = (6 * 1024 * 1024, Duration::from_secs(40));
 /// The number of events on one page.
 const EVENTS_PER_PAGE: u32 = 50;
 /// The number of key operation events that the charts count.
 const CHARTED_EVENTS_MAX: u32 = 1000;
-/// The maximum number of events that one call returns.
-const EVENTS_PER_CALL_MAX: u32 = 1000;
 /// The maximum number of bars in a chart.
 const CHART_BARS_MAX: usize = 10;
 
@@ -232,19 +228,19 @@ pub(super) async fn search(
     page: &str,
     limit: u32,
 ) -> Result<ListEventsResponse, ConsoleError> {
-    let (began, mut found) =
-        (Instant::now(), ListEventsResponse { next_page_token: page.to_owned(), ..<_>::default() });
-    loop {
-        let left = limit - u32::try_from(found.events.len()).unwrap_or(limit);
-        let (filter, page_token) = (Some(filter.clone()), found.next_page_token);
-        let page = api
-            .send(ListEventsRequest {
-                filter,
-                limit: left.min(EVENTS_PER_CALL_MAX),
-                page_token,
-                ascending: false,
-            })
-            .await?;
+    let search = &mut EventSearch::new(filter.clone(), false, page.to_owned());
+    collect_events(api, search, limit).await
+}
+
+/// Continues a search until it has `limit` events, or its time is up.
+async fn collect_events(
+    api: &ConsoleApiClient,
+    search: &mut EventSearch,
+    limit: u32,
+) -> Result<ListEventsResponse, ConsoleError> {
+    let began = Instant::now();
+    let mut found = ListEventsResponse::default();
+    while let Some(page) = search.next_page(api, limit as usize - found.events.len()).await? {
         found.events.extend(page.events);
         found.lacks_events |= page.lacks_events;
         found.unreadable_events += page.unreadable_events;
@@ -252,13 +248,11 @@ pub(super) async fn search(
         found.gaps.extend(page.gaps);
         found.next_page_token = page.next_page_token;
         found.remaining_events = page.remaining_events;
-        if found.next_page_token.is_empty()
-            || found.events.len() >= limit as usize
-            || began.elapsed() > SEARCH_TIME_MAX
-        {
-            return Ok(found);
+        if found.events.len() >= limit as usize || began.elapsed() > SEARCH_TIME_MAX {
+            break;
         }
     }
+    Ok(found)
 }
 
 /// Shows the filtered audit log, newest first.
@@ -281,10 +275,11 @@ pub(crate) async fn page(visitor: Visitor, uri: Uri) -> PageResult {
     };
     if let Err(problem) = page.fill(api).await {
         page.has_failed = true;
-        let lacks_key = problem.is_denied() && page.query.key.is_empty();
+        let lacks_key =
+            problem.is_denied() && page.query.key.is_empty() && page.query.tag.is_empty();
         page.problem = problem.shown()?;
         if lacks_key && !visitor.session.who.team.is_empty() {
-            "In a team, a lead reads the events of one key at a time: enter it below."
+            "In a team, a lead reads the events of its keys: enter them below."
                 .clone_into(&mut page.problem);
         }
     }
@@ -299,17 +294,11 @@ impl AuditLogPage {
         if self.query.charts {
             "use".clone_into(&mut filter.kind);
         }
-        let found = search(
-            api,
-            &filter,
-            &self.query.page,
-            if self.query.charts { CHARTED_EVENTS_MAX } else { EVENTS_PER_PAGE },
-        )
-        .await?;
-        if found.events.is_empty()
-            && let Some(warning) = names::describe_unknown_filter_name(api, &filter).await
-        {
-            self.problem = format!("Check the spelling: {warning}.");
+        let mut search = EventSearch::new(filter.clone(), false, self.query.page.clone());
+        let limit = if self.query.charts { CHARTED_EVENTS_MAX } else { EVENTS_PER_PAGE };
+        let found = collect_events(api, &mut search, limit).await?;
+        if let Some(warning) = search.warning() {
+            self.problem = format!("So far, {warning}.");
         }
         if let Some(gap) = found.gaps.last() {
             self.problem = format!("This search is incomplete, because {}.", gap.message);
@@ -367,38 +356,6 @@ impl AuditLogPage {
             }
         }
         Ok(())
-    }
-}
-
-/// Exports all matching events as CSV. An export that would be too large is refused. The file name
-/// says if some events are missing.
-pub(crate) async fn export(visitor: Visitor, uri: Uri) -> PageResult {
-    let (filter, began) = (AuditPageQuery::read(&uri).filter()?, Instant::now());
-    let (mut text, mut page) = (csv::header(&csv::events::COLUMNS), String::new());
-    let mut has_gaps = false;
-    loop {
-        let found = search(&visitor.api, &filter, &page, CHARTED_EVENTS_MAX).await?;
-        text.extend(found.events.iter().map(csv::events::lines));
-        has_gaps |= found.lacks_events
-            || found.unreadable_events > 0
-            || !found.lost_histories.is_empty()
-            || !found.gaps.is_empty();
-        page = found.next_page_token;
-        if text.len() > EXPORT_MAX.0 || (!page.is_empty() && began.elapsed() > EXPORT_MAX.1) {
-            let text = "Too many events match. Narrow the search, or use: strongroom audit list --all --csv";
-            return Err(ConsoleError::refused(text));
-        } else if page.is_empty() {
-            let name = if has_gaps {
-                "attachment; filename=\"strongroom-audit-incomplete.csv\""
-            } else {
-                "attachment; filename=\"strongroom-audit.csv\""
-            };
-            let headers = [
-                (header::CONTENT_TYPE, "text/csv; charset=utf-8"),
-                (header::CONTENT_DISPOSITION, name),
-            ];
-            return Ok((headers, text).into_response());
-        }
     }
 }
 

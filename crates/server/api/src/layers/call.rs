@@ -111,7 +111,7 @@ impl CallLayer {
     }
 
     /// Counts a response that did not pass this layer against the limits until it has been read.
-    /// Returns `None` if too many bytes are unread already.
+    /// Returns `None` if too many bytes are unread already, or too many streams are open.
     pub async fn track_response(
         &self,
         response: Response<Body>,
@@ -121,6 +121,12 @@ impl CallLayer {
             return Some(track_headers_only_response(response, &self.limits, connection.as_ref()));
         }
         let (parts, body) = response.into_parts();
+        if parts.extensions.get::<strongroom_server_common::StreamedResponse>().is_some() {
+            let permit = self.limits.try_acquire(CallClass::Stream, None, Instant::now())?;
+            let body =
+                StreamingResponseBody::new(body, Arc::clone(&self.limits), connection, permit);
+            return Some(Response::from_parts(parts, Body::new(body)));
+        }
         let unread_guard = self.limits.track_unread(connection.as_ref());
         let body =
             UnaryResponseBody::new(body, self.limits.response_bytes(), unread_guard).await.ok()?;

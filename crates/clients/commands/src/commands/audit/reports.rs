@@ -4,16 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clap::{Args, ValueEnum};
 use serde::Serialize;
-use strongroom_admin_workflows::events;
-use strongroom_client::{
-    limits,
-    proto::{Event, ListEventsRequest},
-};
+use strongroom_admin_workflows::{event_search::EventSearch, events};
+use strongroom_client::proto::Event;
 
-use super::{EventFilterArgs, TimeRangeArgs, principal_text};
+use super::{EventFilterArgs, HistoryFilterArgs, principal_text};
 use crate::{
     connect::CommandSession,
-    event_pages,
     output::{CellTone, align_right},
     progress::with_spinner,
     times::time_text,
@@ -32,7 +28,7 @@ pub(crate) struct StatsArgs {
     #[command(flatten)]
     filter: EventFilterArgs,
     #[command(flatten)]
-    times: TimeRangeArgs,
+    history: HistoryFilterArgs,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -86,24 +82,17 @@ pub(super) async fn print_audit_stats(
     args: StatsArgs,
     session: &CommandSession,
 ) -> anyhow::Result<()> {
-    let (output, filter) =
-        (session.output, args.filter.into_event_filter(args.times.since, args.times.until));
-    let (mut counts, mut page_token) = (BTreeMap::<String, EventCounts>::new(), String::new());
-    loop {
-        let limit = u32::try_from(limits::EVENTS_PAGE_MAX)?;
-        // Read from newest to oldest, so that the loop finishes although the log keeps growing.
-        let request =
-            ListEventsRequest { filter: Some(filter.clone()), limit, page_token, ascending: false };
-        let page =
-            with_spinner(output, "reading events", event_pages::fetch_page(session, request))
-                .await?;
+    let output = session.output;
+    // Read from newest to oldest, so that the loop finishes although the log keeps growing.
+    let mut search =
+        EventSearch::new(args.filter.into_event_filter(args.history), false, String::new());
+    let mut counts = BTreeMap::<String, EventCounts>::new();
+    while let Some(page) =
+        with_spinner(output, "reading events", search.next_page(session, usize::MAX)).await?
+    {
         super::warn_of_gaps(&page);
         for event in &page.events {
             count_event(&mut counts, args.by, event);
-        }
-        page_token = page.next_page_token;
-        if page_token.is_empty() {
-            break;
         }
     }
     let mut counts: Vec<_> =

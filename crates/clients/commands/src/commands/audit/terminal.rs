@@ -10,7 +10,7 @@ use unicode_width::UnicodeWidthStr as _;
 use super::{detail_text, outcome_text, outcome_tone, principal_text};
 use crate::{
     connect::CommandSession,
-    output::{CellTone, printable},
+    output::{CellTone, Output, printable, write_all},
     progress::with_spinner,
     times::{time_text, unix_ms},
 };
@@ -34,41 +34,75 @@ const WIDTH_DEFAULT: usize = 80;
 /// The text of each cell for one audit event in the terminal's table.
 type EventTableRow = [String; EVENT_COLUMN_TITLES.len()];
 
-/// Prints audit events as a table that is cut to the terminal's width, with keys shown by alias.
-pub(super) async fn print_events_to_terminal(
-    session: &CommandSession,
-    events: &[Event],
-) -> anyhow::Result<()> {
-    let output = session.output;
-    let keys = events.iter().flat_map(matched_key_ids).map(str::to_owned).collect();
-    let aliases = with_spinner(output, "asking for aliases", Aliases::of(session, keys)).await;
-    let rows = format_event_rows(events, &aliases);
-    let width = output.table(EVENT_COLUMN_TITLES).width().filter(|width| *width > 0);
-    let widths = column_widths(&rows, width.map_or(WIDTH_DEFAULT, usize::from));
+/// Prints audit events page by page, as a table that is cut to the terminal's width, with keys shown
+/// by alias.
+#[derive(Default)]
+pub(super) struct TerminalEventTable {
+    /// The widths of the columns under the last titles, or `None` before the first page.
+    widths: Option<[usize; EVENT_COLUMN_TITLES.len()]>,
+    /// Whether the text of a cell did not fit.
+    is_cut: bool,
+}
 
-    let titles: EventTableRow =
-        std::array::from_fn(|at| truncate_to_width(EVENT_COLUMN_TITLES[at], widths[at]));
-    let mut table = output.table(titles.each_ref().map(String::as_str));
-    for (row, event) in rows.iter().zip(events) {
-        table.add_row(row.iter().enumerate().map(|(at, text)| {
-            let tone = match at {
-                OUTCOME_COLUMN => outcome_tone(event),
-                DETAIL_COLUMN => CellTone::Faint,
-                _ => CellTone::Plain,
-            };
-            output.cell(truncate_to_width(text, widths[at]), tone)
-        }));
+impl TerminalEventTable {
+    pub(super) async fn print_page(
+        &mut self,
+        session: &CommandSession,
+        events: &[Event],
+    ) -> anyhow::Result<()> {
+        if events.is_empty() {
+            return Ok(());
+        }
+        let output = session.output;
+        let keys = events.iter().flat_map(matched_key_ids).map(str::to_owned).collect();
+        let aliases = with_spinner(output, "asking for aliases", Aliases::of(session, keys)).await;
+        self.print_rows(output, &format_event_rows(events, &aliases), events)
     }
-    if widths[DETAIL_COLUMN] == 0
-        && let Some(column) = table.column_mut(DETAIL_COLUMN)
-    {
-        column.set_constraint(comfy_table::ColumnConstraint::Hidden);
+
+    pub(super) fn finish(mut self, output: Output) -> anyhow::Result<()> {
+        if self.widths.is_none() {
+            self.print_rows(output, &[], &[])?;
+        }
+        if self.is_cut {
+            eprintln!("Cut to fit: --json shows everything.");
+        }
+        Ok(())
     }
-    output.show(&table)?;
-    if rows.iter().any(|row| row.iter().zip(widths).any(|(text, width)| text.width() > width)) {
-        eprintln!("Cut to fit: --json shows everything.");
+
+    fn print_rows(
+        &mut self,
+        output: Output,
+        rows: &[EventTableRow],
+        events: &[Event],
+    ) -> anyhow::Result<()> {
+        let width = output.table(EVENT_COLUMN_TITLES).width().filter(|width| *width > 0);
+        let widths = column_widths(rows, width.map_or(WIDTH_DEFAULT, usize::from));
+        // Each page uses the width as well as it can, and repeats the titles if its columns differ.
+        let has_titles = self.widths.replace(widths) != Some(widths);
+        let titles: EventTableRow =
+            std::array::from_fn(|at| truncate_to_width(EVENT_COLUMN_TITLES[at], widths[at]));
+        let mut table = output.table(titles.each_ref().map(String::as_str));
+        for (row, event) in rows.iter().zip(events) {
+            table.add_row(row.iter().enumerate().map(|(at, text)| {
+                let tone = match at {
+                    OUTCOME_COLUMN => outcome_tone(event),
+                    DETAIL_COLUMN => CellTone::Faint,
+                    _ => CellTone::Plain,
+                };
+                output.cell(truncate_to_width(text, widths[at]), tone)
+            }));
+            self.is_cut |= row.iter().zip(widths).any(|(text, width)| text.width() > width);
+        }
+        if widths[DETAIL_COLUMN] == 0
+            && let Some(column) = table.column_mut(DETAIL_COLUMN)
+        {
+            column.set_constraint(comfy_table::ColumnConstraint::Hidden);
+        }
+        let lines = table.lines().skip(usize::from(!has_titles));
+        write_all(
+            lines.map(|line| line.trim_end().to_owned() + "\n").collect::<String>().as_bytes(),
+        )
     }
-    Ok(())
 }
 
 /// Returns the ids of an event's keys that matched the search. A batch or a `ReEncrypt` can have

@@ -2,6 +2,7 @@
 
 use http::Uri;
 use jiff::{civil::DateTime, tz::TimeZone};
+use strongroom_admin_workflows::event_search;
 use strongroom_operations::Operation;
 use strongroom_wire::v1::EventFilter;
 
@@ -10,8 +11,10 @@ use crate::{form::Form, pages::FormChoice, problem::ConsoleError, text};
 /// The filters of the audit log page, parsed from its URL.
 #[derive(Clone)]
 pub(super) struct AuditPageQuery {
-    /// The id or alias of the key whose events are shown, or empty for any key.
+    /// The ids or aliases of the keys whose events are shown, separated by commas, or empty for any key.
     pub(super) key: String,
+    /// The tag of further keys whose events are shown, as `NAME=VALUE`, or empty.
+    pub(super) tag: String,
     /// The caller whose events are shown, or empty for anybody.
     pub(super) principal: String,
     /// The names of the operations to show, separated by commas, or empty for any.
@@ -45,6 +48,7 @@ impl AuditPageQuery {
         let text = |name: &str| form.trimmed(name).to_owned();
         Self {
             key: text("key"),
+            tag: text("tag"),
             principal: text("principal"),
             operation: text("operation"),
             outcome: text("outcome"),
@@ -66,8 +70,11 @@ impl AuditPageQuery {
         if !self.address.is_empty() && self.address.parse::<std::net::IpAddr>().is_err() {
             return Err(ConsoleError::refused("Write one IP address, like 10.0.0.7."));
         }
-        Ok(EventFilter {
-            key_id: strongroom_admin_workflows::names::key(&self.key),
+        let keys: Vec<_> = self.key.split_terminator(',').map(str::to_owned).collect();
+        let tag = Some(self.tag.as_str()).filter(|tag| !tag.is_empty());
+        let tag = tag.map(event_search::parse_tag).transpose();
+        let tag = tag.map_err(|_| ConsoleError::refused("Write the tag like tenant=acme."))?;
+        let filter = EventFilter {
             principal: self.principal.clone(),
             operations: self
                 .operation
@@ -83,7 +90,8 @@ impl AuditPageQuery {
             from_ms,
             to_ms,
             ..EventFilter::default()
-        })
+        };
+        Ok(event_search::with_keys(filter, &keys, tag))
     }
 
     /// Returns the start and end of the period in Unix milliseconds, where 0 means no limit. The
@@ -125,7 +133,10 @@ impl AuditPageQuery {
 
     /// Returns `true` if new events can match, so that the page can follow the log.
     pub(super) fn is_open(&self) -> bool {
-        self.page.is_empty() && self.until.is_empty() && self.when != "yesterday"
+        self.page.is_empty()
+            && self.tag.is_empty()
+            && self.until.is_empty()
+            && self.when != "yesterday"
     }
 
     /// Returns the options of the menu of time periods, such as "Last hour".
@@ -164,6 +175,8 @@ impl AuditPageQuery {
         let mut query = form_urlencoded::Serializer::new(String::new());
         for (name, current) in [
             ("key", &*self.key),
+            // A link to one key replaces the keys of the tag.
+            ("tag", if field == "key" { "" } else { self.tag.as_str() }),
             ("principal", &self.principal),
             ("operation", &self.operation),
             ("outcome", &self.outcome),
