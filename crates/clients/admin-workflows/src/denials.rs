@@ -132,6 +132,10 @@ fn remedy_without_grant(event: &Event, kind: DenialKind) -> Option<&'static str>
         DenialKind::LockedOut => {
             "If the person may sign in again, lift the lock-out with `strongroom user unlock PROVIDER#SUBJECT`."
         }
+        DenialKind::MissingClaim => {
+            "Have the person sign in with the scope that adds the claim. If the provider omits an empty \
+         claim, add the `Null` condition to that statement."
+        }
         _ if is_sign_in => {
             "Compare the role and its trust policy with the claims that `strongroom login --explain` shows to the person."
         }

@@ -81,8 +81,10 @@ pub async fn history<C: Calls>(
 
 /// Returns the message that no role trusts a person, with how to find out why.
 #[must_use]
-pub fn no_role_trusts(session_name: &str, request_id: &str) -> String {
-    format!("no role trusts {session_name}{}", explain_hint(request_id))
+pub fn no_role_trusts(session_name: &str, found: &ListAssumableRolesResponse) -> String {
+    let advice =
+        found.advice.first().map(|advice| format!(", because {advice}")).unwrap_or_default();
+    format!("no role trusts {session_name}{advice}{}", explain_hint(&found.request_id))
 }
 
 /// Returns the hint to append to a refusal, on how to have its audit event explained.
@@ -99,6 +101,7 @@ pub async fn assumable_roles<C: Calls>(
     session_name: &str,
 ) -> Result<ListAssumableRolesResponse, C::Error> {
     let mut roles = Vec::new();
+    let mut advice = Vec::new();
     let mut marker = String::new();
     loop {
         let request = ListAssumableRolesRequest {
@@ -108,10 +111,11 @@ pub async fn assumable_roles<C: Calls>(
         };
         let page = calls.call(request).await?;
         roles.extend(page.roles);
+        advice.extend(page.advice);
         marker = page.next_marker;
         if marker.is_empty() {
             roles.sort_by_key(|role| crate::names::principal(&role.arn));
-            return Ok(ListAssumableRolesResponse { roles, next_marker: marker, ..page });
+            return Ok(ListAssumableRolesResponse { roles, advice, next_marker: marker, ..page });
         }
     }
 }

@@ -10,8 +10,7 @@ use std::{
 
 use futures::future::join_all;
 use strongroom_policy::{
-    ArnScope, AvoidableDenial, InventoryItem, InventoryKind, InventoryProbe, PolicyDocument,
-    check_values,
+    ArnScope, InventoryItem, InventoryKind, InventoryProbe, PolicyDocument, check_values,
 };
 
 use crate::{Calls, names::CONCURRENT_CALLS_MAX, optional::Optional, v1::*};
@@ -24,29 +23,27 @@ pub async fn check_document<C: Calls>(calls: &C, document: PolicyDocument) -> Ve
     check_documents(calls, &[(String::new(), document)], SEARCH_TIME).await
 }
 
-/// Returns the findings that follow from the documents and the known `providers`, without listing
-/// any resources.
+/// Returns the partition, account and region of the cluster that has answered `WhoAmI`.
+#[must_use]
+pub fn arn_scope(caller: &WhoAmIResponse) -> ArnScope<'_> {
+    match caller.arn.split(':').collect::<Vec<_>>()[..] {
+        [_, partition, _, _, account, ..] => {
+            ArnScope { partition, account, region: &caller.region }
+        }
+        _ => ArnScope::UNKNOWN,
+    }
+}
+
+/// Returns the findings that follow from the documents alone, without listing any resources.
 #[must_use]
 pub fn find_without_listing(
     documents: &[(String, PolicyDocument)],
     scope: ArnScope<'_>,
-    providers: &[IdentityProvider],
 ) -> Vec<String> {
-    let is_required = |denial: &AvoidableDenial| {
-        providers.iter().any(|provider| {
-            let name = provider.url.trim_start_matches("https://").trim_end_matches('/');
-            let mut required = provider.required_claims.iter().flat_map(|claims| &claims.names);
-            denial
-                .claim_of(name)
-                .is_some_and(|claim| required.any(|it| it.eq_ignore_ascii_case(claim)))
-        })
-    };
     let mut findings = Vec::new();
     for (subject, document) in documents {
-        let checks = check_values(document, scope);
-        let avoidable = checks.avoidable_denials.iter().filter(|it| !is_required(it));
-        let all = checks.impossible.into_iter().chain(avoidable.map(ToString::to_string));
-        findings.extend(all.map(|finding| format!("{subject}{finding}")));
+        let impossible = check_values(document, scope).impossible;
+        findings.extend(impossible.iter().map(|finding| format!("{subject}{finding}")));
     }
     findings
 }
@@ -60,19 +57,8 @@ pub async fn check_documents<C: Calls>(
 ) -> Vec<String> {
     let calls = &Optional(calls);
     let caller = calls.call(WhoAmIRequest {}).await.ok().unwrap_or_default();
-    let scope = match caller.arn.split(':').collect::<Vec<_>>()[..] {
-        [_, partition, _, _, account, ..] => {
-            ArnScope { partition, account, region: &caller.region }
-        }
-        _ => ArnScope::UNKNOWN,
-    };
-    let mut providers = Vec::new();
-    let denials = documents.iter().flat_map(|(_, it)| check_values(it, scope).avoidable_denials);
-    if Vec::from_iter(denials).iter().any(AvoidableDenial::is_about_claim) {
-        let request = ListIdentityProvidersRequest { limit: 1000, ..<_>::default() };
-        providers = calls.call(request).await.ok().unwrap_or_default().providers;
-    }
-    let mut findings = BTreeSet::from_iter(find_without_listing(documents, scope, &providers));
+    let scope = arn_scope(&caller);
+    let mut findings = BTreeSet::from_iter(find_without_listing(documents, scope));
     let mut wanted = BTreeMap::<_, Vec<_>>::new();
     for (subject, document) in documents {
         for probe in check_values(document, scope).probes {

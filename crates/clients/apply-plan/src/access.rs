@@ -55,7 +55,7 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
             if canonical_json(text) == canonical_json(wanted) {
                 continue;
             }
-            self.check_document(PolicyKind::Managed, text, wanted).await?;
+            self.check_document(PolicyKind::Managed, None, text, wanted).await?;
             let policy_name = name.clone();
             let document = wanted.clone();
             if current.is_some() || (tags.is_empty() && self.team.is_none()) {

@@ -7,7 +7,7 @@ use anyhow::{Context as _, anyhow, bail, ensure};
 use strongroom_admin_workflows::{
     found, names,
     optional::look_up,
-    teams,
+    teams, unmatched,
     v1::{self, GetUserRequest, Role},
 };
 use strongroom_base::{
@@ -15,13 +15,18 @@ use strongroom_base::{
     limits,
 };
 use strongroom_crypto::{KeySpec, KeyUsage};
-use strongroom_policy::{Action, PolicyCaller, PolicyDocument, PolicyKind, Team};
+use strongroom_policy::{
+    Action, PolicyCaller, PolicyDocument, PolicyKind, PolicySite, RefusalRules, Team,
+    find_refusal_reason,
+};
 
 use crate::{
     ApplyHost, ApplyPlan, OWNER_TAG,
     file::{self, File},
 };
 
+/// The id under which the policy of a new key is checked. It matches the patterns for any key.
+const NEW_KEY_ID: &str = "<id>";
 /// The maximum length of an apply file's `owner`, and of the name of a grant in it.
 const OWNER_CHARS_MAX: usize = 64;
 
@@ -150,17 +155,22 @@ fn check_identity_provider(provider: &file::Provider) -> anyhow::Result<()> {
 
 impl<H: ApplyHost> ApplyPlan<'_, H> {
     /// Checks the policy document `wanted`, which will replace `present`, and remembers it for
-    /// later notes. `present` is empty for a new document.
+    /// later notes. `present` is empty for a new document. `key_id` is given for an existing key.
     pub(crate) async fn check_document(
         &mut self,
         kind: PolicyKind,
+        key_id: Option<&str>,
         present: &str,
         wanted: &str,
     ) -> anyhow::Result<()> {
         let parse = |text: &str| PolicyDocument::parse(kind, text.as_bytes());
         let document = parse(wanted)?;
         let present = parse(present).ok();
-        if let Some(advice) = strongroom_policy::find_refusal_reason(&document, present.as_ref()) {
+        // No document can name the id of a key that is yet to be created, so any id stands for it.
+        let owner = (kind == PolicyKind::Key).then(|| key_id.unwrap_or(NEW_KEY_ID));
+        let site = PolicySite { scope: unmatched::arn_scope(&self.caller), owner };
+        let rules = RefusalRules::new(self.caller.emulator);
+        if let Some(advice) = find_refusal_reason(&document, present.as_ref(), site, rules) {
             bail!("{advice}");
         }
         let ours = self.iam_arn("");

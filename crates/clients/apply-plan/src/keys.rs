@@ -214,7 +214,7 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
         );
         crate::checks::check_key_kind(spec, usage)?;
         if let Some(policy) = &key.policy {
-            self.check_document(strongroom_policy::PolicyKind::Key, "", &policy.0).await?;
+            self.check_document(strongroom_policy::PolicyKind::Key, None, "", &policy.0).await?;
         }
         let request = CreateKeyRequest {
             description: key.description.clone().unwrap_or_default(),
@@ -278,7 +278,8 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
         if let Some(wanted) = &key.policy {
             let current = &existing.policy;
             if canonical_json(current) != canonical_json(&wanted.0) {
-                self.check_document(strongroom_policy::PolicyKind::Key, current, &wanted.0).await?;
+                let kind = strongroom_policy::PolicyKind::Key;
+                self.check_document(kind, Some(&key_id()), current, &wanted.0).await?;
                 let policy = wanted.0.clone();
                 let request = PutKeyPolicyRequest { key_id: key_id(), policy, ..<_>::default() };
                 self.add_change("set its policy", request);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context as _;
 use strongroom_admin_workflows::{Calls, changes, unmatched, v1::*};
-use strongroom_policy::{ArnScope, PolicyDocument, Team};
+use strongroom_policy::{PolicyDocument, Team};
 
 use crate::{
     Action, File, PlannedChange, StoreTable, actions::RISKS_OF_USERS, checks::check_file,
@@ -118,22 +118,15 @@ impl<'a, H: ApplyHost> ApplyPlan<'a, H> {
 
     /// Returns the advice that the cluster would give when it stores the plan's documents.
     pub fn lint_documents(&self) -> Vec<String> {
+        let scope = unmatched::arn_scope(&self.caller);
         let mut notes = Vec::new();
         for (subject, document) in &self.documents {
-            let advice = strongroom_policy::lint(document);
+            let advice = strongroom_policy::lint_at(document, scope.into());
             notes.extend(advice.iter().map(|advice| format!("{subject}{advice}")));
         }
-        let providers = Vec::from_iter(self.file.providers.iter().map(|(url, provider)| {
-            let required_claims = provider.required_claims();
-            IdentityProvider { url: url.clone(), required_claims, ..<_>::default() }
-        }));
         // Check only the form of ARNs: the file's own keys and users may not exist yet, and would
         // be reported as missing.
-        notes.extend(unmatched::find_without_listing(
-            &self.documents,
-            ArnScope::UNKNOWN,
-            &providers,
-        ));
+        notes.extend(unmatched::find_without_listing(&self.documents, scope));
         notes
     }
 

@@ -197,7 +197,7 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
         self.check_team(name, present.map(|principal| &principal.arn)).await?;
         let present_trust = current.as_ref().map_or("", |role| &role.trust_policy);
         if canonical_json(present_trust) != canonical_json(trust) {
-            self.check_document(PolicyKind::Trust, present_trust, trust).await?;
+            self.check_document(PolicyKind::Trust, None, present_trust, trust).await?;
         }
         if let Some(current) = &current {
             let request = UpdateRoleRequest {

@@ -34,6 +34,8 @@ pub struct DecisionContext<'a> {
     pub cluster_time: UnixMillis,
     /// The members' clocks.
     pub clocks: Clocks,
+    /// Whether the node is part of an emulator, which accepts the policies that AWS accepts.
+    pub is_emulated: bool,
 }
 
 impl DecisionContext<'_> {

@@ -5,6 +5,7 @@
 //! the same transaction.
 
 mod compare;
+mod earlier_documents;
 mod entry;
 mod id;
 mod properties;
@@ -15,6 +16,7 @@ use strongroom_audit::{AuditEventKind, LeafOutcome, Operation};
 use strongroom_base::limits;
 use strongroom_operations::{CallEffect, SideEffect};
 
+pub(crate) use self::earlier_documents::has_earlier_document;
 use self::{compare::PropertyChanges, entry::JournalEntryWriter};
 pub use self::{
     compare::compare_plain_records,

@@ -117,8 +117,9 @@ pub use access::rights::{
     check_operation_allowed, decide_denied_read, record_denial, rights_of_fixed_role,
 };
 pub use access::sessions::{
-    AssumableRole, AssumeRole, GetSessionToken, NewSession, Session, SessionLabels, SessionName,
-    SignInApplicant, assume_role, get_session_token, parse_role_reference, session_user_id,
+    AssumableRole, AssumeRole, GetSessionToken, NearMisses, NewSession, Session, SessionLabels,
+    SessionName, SignInApplicant, assume_role, get_session_token, parse_role_reference,
+    session_user_id,
 };
 pub use access::simulate::{SimulatedAction, SimulationInput, simulate};
 pub use access::teams::team_of_caller;

@@ -360,11 +360,13 @@ impl<'a> OpenKeys<'a> {
             Key::CallerAccount
             | Key::CustomerMasterKeySpec
             | Key::CustomerMasterKeyUsage
+            | Key::EncapsulationAlgorithm
             | Key::KeyOrigin
             | Key::KeySpec
             | Key::KeyUsage
             | Key::MultiRegion
             | Key::MultiRegionKeyType
+            | Key::PolicyName
             | Key::PrincipalAccount
             | Key::PrincipalArn
             | Key::PrincipalIsAwsService

@@ -84,6 +84,13 @@ const KMS_KEY_CONDITION_KEYS: &[Key] = &[
     Key::ResourceAliases,
 ];
 
+impl Key {
+    /// Whether this condition key describes the KMS key of a request, as its tags and aliases do.
+    pub(crate) fn describes_kms_key(self) -> bool {
+        KMS_KEY_CONDITION_KEYS.contains(&self)
+    }
+}
+
 /// The condition keys that describe a role, for any policy action on one.
 const ROLE_CONDITION_KEYS: &[Key] = &[Key::ResourceTag, Key::RoleResourceTag];
 

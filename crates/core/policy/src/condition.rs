@@ -16,6 +16,7 @@ use crate::{
     glob::{self, StepBudget},
     json::StrictJson,
     keys::Key,
+    lint::reach::needs_value,
     number::{FixedDecimal, parse_timestamp_ms},
     operator::{ConditionOperator, OperatorFamily, OrderRelation, SetQuantifier, StringComparison},
     text::{PatternSyntax, PolicyPattern, UnresolvedVariable, arn_matches, is_arn},
@@ -34,6 +35,8 @@ pub(crate) struct Condition {
     pub(crate) name: Box<str>,
     /// The values in the policy with which the request's values are compared.
     pub(crate) expected: ExpectedValues,
+    /// Whether a value has a `*` that is not escaped, although the operator has no wildcards.
+    pub(crate) has_inert_asterisk: bool,
 }
 
 /// The parsed values of a condition in the document. A request's value matches if it matches any of
@@ -75,15 +78,31 @@ impl Condition {
         let values = condition_values_as_text(json)?;
         let expected = ExpectedValues::parse(operator.family, &values, variables)?;
         let (key, name) = Key::parse(key);
-        Ok(Self { operator, key, name: name.into(), expected })
+        let has_inert_asterisk = matches!(expected, ExpectedValues::Text(how, _) if how != StringComparison::Like)
+            && values.iter().any(|value| value.replace("${*}", "").contains('*'));
+        Ok(Self { operator, key, name: name.into(), expected, has_inert_asterisk })
     }
 
     /// Whether the condition is true for the request, in a statement with this effect.
     pub(crate) fn holds(&self, effect: Effect, scope: &EvaluationScope<'_>) -> bool {
-        let ConditionOperator { negated, if_exists, quantifier, .. } = self.operator;
+        let is_deny = effect == Effect::Deny;
         if self.is_withheld(scope.values) {
-            return effect == Effect::Deny;
+            return is_deny;
         }
+        if is_deny && self.omitted_claim(scope.values).is_some() {
+            return true;
+        }
+        // While a key is held back, the caller gets only what it would get both with the value and
+        // without it.
+        if scope.values.is_held_back(self.key) && needs_value(self) != is_deny {
+            return is_deny;
+        }
+        self.compare(effect, scope)
+    }
+
+    /// Compares the request's values with the expected ones.
+    fn compare(&self, effect: Effect, scope: &EvaluationScope<'_>) -> bool {
+        let ConditionOperator { negated, if_exists, quantifier, .. } = self.operator;
         if let ExpectedValues::Null(missing) = self.expected {
             return missing != self.is_present(scope);
         }
@@ -136,6 +155,11 @@ impl Condition {
             ExpectedValues::Text(_, texts) | ExpectedValues::Arn(texts) => texts,
             _ => &[],
         }
+    }
+
+    /// Whether both conditions test the same condition key.
+    pub(crate) fn has_same_key(&self, other: &Self) -> bool {
+        self.key == other.key && self.name.eq_ignore_ascii_case(&other.name)
     }
 
     /// Returns the full name of the condition key, as documents write it.

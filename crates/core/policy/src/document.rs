@@ -268,6 +268,8 @@ pub(crate) struct Statement {
     pub(crate) resources: Option<NegatableList<PolicyPattern>>,
     /// The tests in the statement's `Condition` block, all of which must be true for it to apply.
     pub(crate) conditions: Box<[Condition]>,
+    /// The first operator in the `Condition` block that has no condition key, kept for lints.
+    pub(crate) empty_operator: Option<Box<str>>,
 }
 
 impl Statement {

@@ -118,6 +118,7 @@ condition_keys! {
     CustomerMasterKeySpec = "kms:CustomerMasterKeySpec": Text;
     CustomerMasterKeyUsage = "kms:CustomerMasterKeyUsage": Text;
     DataKeyPairSpec = "kms:DataKeyPairSpec": Text;
+    EncapsulationAlgorithm = "kms:EncapsulationAlgorithm": Text;
     EncryptionAlgorithm = "kms:EncryptionAlgorithm": Text;
     EncryptionContext = "kms:EncryptionContext:": Text;
     EncryptionContextKeys = "kms:EncryptionContextKeys": Text (several);
@@ -136,6 +137,7 @@ condition_keys! {
     MessageType = "kms:MessageType": Text;
     MultiRegion = "kms:MultiRegion": Bool;
     MultiRegionKeyType = "kms:MultiRegionKeyType": Text;
+    PolicyName = "kms:PolicyName": Text;
     PrimaryRegion = "kms:PrimaryRegion": Text;
     ReEncryptOnSameKey = "kms:ReEncryptOnSameKey": Bool;
     RecipientAttestation = "kms:RecipientAttestation:": Text;

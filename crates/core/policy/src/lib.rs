@@ -83,6 +83,7 @@
 
 mod access_paths;
 mod actions;
+mod claims;
 mod compact;
 mod condition;
 mod decide;
@@ -119,6 +120,7 @@ pub use access_paths::{
     ResourceSelection, TracedAccessPath, find_access_paths, trace_access_paths,
 };
 pub use actions::{AccessLevel, Action, ActionResourceType, ActionSet, required_actions};
+pub use claims::{find_decisive_omitted_claims, null_condition};
 pub use compact::compact_json;
 pub use decide::{ApplicablePolicies, NamedPolicy, PolicyRequest, decide};
 pub use document::{Effect, PolicyDocument, PolicyKind};
@@ -128,14 +130,15 @@ pub use grant::{ConstraintPairs, Grant, GrantContextConstraint, GrantError};
 pub use json::policy_json;
 pub use keys::{ConditionValueType, Key};
 pub use lint::{
-    ArnScope, AvoidableDenial, InventoryItem, InventoryKind, InventoryProbe, LintConcern,
-    LintWarning, MISSING_ALIAS_SID_PART, NeverAppliesReason, PolicyValueChecks, RestrictionGap,
-    check_values, find_deny_for_other_keys, find_refusal_reason, lint, lint_conditions_on_name,
+    ArnScope, DenyFlaw, InventoryItem, InventoryKind, InventoryProbe, LintConcern, LintWarning,
+    MISSING_ALIAS_SID_PART, NeverAppliesReason, PolicySite, PolicyValueChecks, RefusalRules,
+    RestrictionGap, check_values, find_refusal_reason, lint, lint_at, lint_conditions_on_name,
 };
 pub use lockout::{KeyPolicyLockout, check_key_policy_lockout};
 pub use managed::{BuiltInPolicy, MANAGED, default_key_policy};
 pub use migration::{
-    AccessGain, gains_from_extended_names, gains_from_iam_permissions, gains_from_waiver,
+    AccessGain, NEW_CONDITION_KEYS, gains_from_condition_keys, gains_from_extended_names,
+    gains_from_iam_permissions, gains_from_waiver, losses_from_omitted_claims,
 };
 pub use narrow::{NarrowedStatement, SourceStatement};
 pub use principal::PolicyCaller;

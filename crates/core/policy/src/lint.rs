@@ -1,21 +1,21 @@
 //! The policy linter, which warns about documents that are valid but probably not what their author
 //! intended.
 
-mod avoidable;
 mod concern;
+mod denial;
 mod forms;
 mod gaps;
 mod matching;
 mod probe;
 pub(crate) mod reach;
+mod refusal;
 mod reused_names;
-mod web_identity;
+pub(crate) mod web_identity;
 
-pub use avoidable::AvoidableDenial;
-pub use concern::{LintConcern, LintWarning, NeverAppliesReason, RestrictionGap};
-pub use gaps::{find_deny_for_other_keys, find_refusal_reason};
+pub use concern::{DenyFlaw, LintConcern, LintWarning, NeverAppliesReason, RestrictionGap};
 pub use matching::{ArnScope, PolicyValueChecks, check_values};
 pub use probe::{InventoryItem, InventoryKind, InventoryProbe};
+pub use refusal::{PolicySite, RefusalRules, find_refusal_reason};
 pub use reused_names::lint_conditions_on_name;
 
 use crate::{
@@ -23,9 +23,9 @@ use crate::{
     condition::{Condition, ExpectedValues},
     document::{Effect, PolicyDocument, PolicyKind, Statement},
     error::nearest_name,
-    glob::WILDCARD_MANY,
+    glob::{self, WILDCARD_MANY},
     keys::Key,
-    limits::ADVICE_MAX,
+    limits::{ADVICE_MAX, NAME_CHARS_SHOWN},
     operator::SetQuantifier,
     principal::PrincipalPattern,
     text::PolicyPattern,
@@ -35,10 +35,16 @@ use crate::{
 /// that does not exist has that alias as its resource.
 pub const MISSING_ALIAS_SID_PART: &str = "ToLearnThatAnAliasIsMissing";
 
-/// Returns the lint warnings for a document, in the order of its statements. After [`ADVICE_MAX`]
-/// warnings, only those about the whole document are added.
+/// Returns the lint warnings that a document has in any cluster.
 #[must_use]
 pub fn lint(document: &PolicyDocument) -> Vec<LintWarning> {
+    lint_at(document, ArnScope::UNKNOWN.into())
+}
+
+/// Returns the lint warnings for a document at `site`, in the order of its statements. After
+/// [`ADVICE_MAX`] warnings, only those about the whole document are added.
+#[must_use]
+pub fn lint_at(document: &PolicyDocument, site: PolicySite<'_>) -> Vec<LintWarning> {
     let (mut all, mut effective, mut everything) = (Vec::new(), false, false);
     for (index, statement) in document.statements.iter().enumerate() {
         let is_intended = |never: &NeverAppliesReason| {
@@ -54,9 +60,7 @@ pub fn lint(document: &PolicyDocument) -> Vec<LintWarning> {
             .chain(lint_broad_allow(document, statement))
             .chain(web_identity::lint_missing_subject(document, statement))
             .chain(never.map(LintConcern::NeverApplies))
-            .chain(
-                gaps::find_restriction_gap(document, statement).map(LintConcern::WiderThanItReads),
-            );
+            .chain(refusal::find_refused_concern(document, statement, site, RefusalRules::All));
         let to_warning = |concern| LintWarning { statement: Some(index), concern };
         let warnings_left = ADVICE_MAX.saturating_sub(all.len());
         all.extend(concerns.take(warnings_left).map(to_warning));
@@ -228,6 +232,11 @@ fn seems_to_have_variables(document: &PolicyDocument) -> bool {
 /// variable.
 fn looks_like_variable(text: &PolicyPattern) -> bool {
     matches!(text, PolicyPattern::Fixed(fixed) if fixed.windows(2).any(|two| two == b"${"))
+}
+
+/// Converts a policy's wildcard pattern back to text, shortened for a lint message.
+fn pattern_for_message(pattern: &[u8]) -> String {
+    format!("{:.NAME_CHARS_SHOWN$}", glob::pattern_to_text(pattern))
 }
 
 #[cfg(test)]

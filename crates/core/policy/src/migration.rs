@@ -2,10 +2,14 @@
 //!
 //! Releases up to 0.12.0 had two settings without which parts of a policy had no effect: *IAM
 //! permissions*, and the *extended names* of an identity provider. The migration ends both. The
+//! keys [`NEW_CONDITION_KEYS`] had no value, and a `Deny` spared tokens without its claims. The
 //! functions here look at one statement at a time, and report it if they are in doubt.
+
+use std::collections::BTreeSet;
 
 use crate::{
     actions::{Action, ActionResourceType},
+    claims::null_condition,
     document::{Effect, PolicyDocument, Statement},
     keys::Key,
     lint::{
@@ -20,7 +24,10 @@ use crate::{
 /// The maximum number of actions that one description lists.
 const ACTIONS_SHOWN: usize = 5;
 
-/// A statement that can give more access after the migration.
+/// The condition keys that have a value only after the migration.
+pub const NEW_CONDITION_KEYS: [Key; 2] = [Key::EncapsulationAlgorithm, Key::PolicyName];
+
+/// A statement whose effect the migration changes. Most such statements can give more access.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AccessGain {
     /// The index of the statement in its document.
@@ -68,6 +75,43 @@ pub fn gains_from_waiver(document: &PolicyDocument) -> Vec<AccessGain> {
         })
     };
     document.statements.iter().enumerate().filter_map(gain).collect()
+}
+
+/// Returns the statements that can give more access once [`NEW_CONDITION_KEYS`] have values.
+#[must_use]
+pub fn gains_from_condition_keys(document: &PolicyDocument) -> Vec<AccessGain> {
+    let gain = |(index, statement): (usize, &Statement)| {
+        let key = NEW_CONDITION_KEYS.into_iter().find(|key| {
+            statement.actions.iter().any(|action| action.can_have_condition_key(*key))
+                && admits_more_with_value(statement, *key, "")
+        })?;
+        let verb = if statement.effect == Effect::Allow {
+            "begins to allow"
+        } else {
+            "may no longer deny"
+        };
+        let description = format!("{verb} requests by `{}`", key.text());
+        Some(AccessGain { statement: index, description })
+    };
+    document.statements.iter().enumerate().filter_map(gain).collect()
+}
+
+/// Returns the statements of a trust policy that begin to refuse the tokens of the provider with the
+/// URL `issuer` if they lack a claim. `required` are the claims that the provider requires anyway.
+#[must_use]
+pub fn losses_from_omitted_claims(
+    document: &PolicyDocument,
+    issuer: &str,
+    required: &BTreeSet<String>,
+) -> Vec<AccessGain> {
+    let loss = |(statement, key): (usize, &str)| AccessGain {
+        statement,
+        description: format!(
+            "refuses tokens without `{key}` as of the upgrade. To admit them, add `{}` to its condition",
+            null_condition(key)
+        ),
+    };
+    document.claims_needed_by_denials(issuer, required).into_iter().map(loss).collect()
 }
 
 /// Whether an `Allow` can apply to a request for `action` to which it did not apply before.
@@ -168,7 +212,7 @@ pub fn gains_from_extended_names(document: &PolicyDocument, issuer: &str) -> Vec
                     strongroom_base::fields::can_be_nested_claim(claim)
                 }
             });
-            begins_to_have_value && admits_more_with_value(statement, key)
+            begins_to_have_value && admits_more_with_value(statement, Key::Claim, key)
         });
         let verb = if is_allow { "begins to admit" } else { "may no longer deny" };
         let description = format!("{verb} tokens by `{}`", principal.or(claim)?);
@@ -177,11 +221,13 @@ pub fn gains_from_extended_names(document: &PolicyDocument, issuer: &str) -> Vec
     document.statements.iter().enumerate().filter_map(gain).collect()
 }
 
-/// Whether a statement can let more tokens pass if the claim `key` has a value than if it has none.
-fn admits_more_with_value(statement: &Statement, key: &str) -> bool {
+/// Whether a statement can let more requests pass if the condition key with the suffix `name` has a
+/// value than if it has none.
+fn admits_more_with_value(statement: &Statement, key: Key, name: &str) -> bool {
     let mut variables = statement_texts(statement).flat_map(PolicyPattern::variables);
-    let mut conditions = statement.conditions.iter().filter(|condition| *condition.name == *key);
-    variables.any(|variable| variable == (Key::Claim, key))
+    let mut conditions =
+        statement.conditions.iter().filter(|one| one.key == key && *one.name == *name);
+    variables.any(|variable| variable == (key, name))
         || conditions.any(|condition| needs_value(condition) == (statement.effect == Effect::Allow))
 }
 

@@ -186,7 +186,15 @@ fn parse_statement(
         action_patterns,
         resources,
         conditions: conditions.into(),
+        empty_operator: object.get("Condition").and_then(find_empty_operator),
     })
+}
+
+/// Returns the first operator in a statement's `Condition` block that has no condition key.
+fn find_empty_operator(json: &StrictJson) -> Option<Box<str>> {
+    let is_empty = |keys: &StrictJson| expect_object(keys).is_ok_and(BTreeMap::is_empty);
+    let (name, _) = expect_object(json).ok()?.iter().find(|(_, keys)| is_empty(keys))?;
+    Some(name.as_str().into())
 }
 
 /// Expands a statement's action patterns into a set of actions. `key_policy_principals` is set only

@@ -22,6 +22,8 @@ pub struct IneffectiveProviderName {
     /// Whether the statement applies to the provider's tokens, and restricts them less than it
     /// appears to.
     pub is_gap: bool,
+    /// Whether this is the principal of a `Deny`, which therefore misses the provider's tokens.
+    pub is_denied_principal: bool,
     /// Whether the trust policy's statement with the ineffective name allows or denies.
     effect: Effect,
     /// The identity provider's name or claim key, as the trust policy writes it.
@@ -126,21 +128,28 @@ impl PolicyDocument {
         let provider = provider_name(issuer);
         let mut ignored = Vec::new();
         for (index, statement) in self.statements.iter().enumerate() {
-            let mut add = |name: &str, is_gap| {
-                let (effect, name) = (statement.effect, name.to_owned());
-                ignored.push(IneffectiveProviderName { statement: index, is_gap, effect, name });
+            let effect = statement.effect;
+            let finding = |name: &str| IneffectiveProviderName {
+                statement: index,
+                is_gap: false,
+                is_denied_principal: false,
+                effect,
+                name: name.to_owned(),
             };
             let with_slash = statement
                 .providers_as_written()
                 .find(|name| name.strip_suffix('/') == Some(provider));
             if let Some(name) = with_slash {
-                add(name, false);
+                let is_denied_principal = effect == Effect::Deny
+                    && statement.providers_as_written().all(|other| other != provider);
+                ignored.push(IneffectiveProviderName { is_denied_principal, ..finding(name) });
                 continue;
             }
             let is_named = statement.providers().any(|name| name == provider);
             for key in statement.claim_keys() {
                 if claim_of(provider, key).is_some() && key[provider.len()..].starts_with('/') {
-                    add(key, is_named && statement.is_widened_without(key));
+                    let is_gap = is_named && statement.is_widened_without(key);
+                    ignored.push(IneffectiveProviderName { is_gap, ..finding(key) });
                 }
             }
         }

@@ -60,6 +60,9 @@ fn variable_value(
     if key.has_several_values() {
         return found;
     }
+    if values.is_held_back(key) {
+        return Err(UnresolvedVariable::Ambiguous);
+    }
     values.each_value(key, name, &mut |value| {
         found = match (&found, value.text()) {
             (Err(UnresolvedVariable::Missing), Some(text)) => Ok(text.into_owned()),

@@ -108,6 +108,11 @@ pub fn explain_denial(
         if conditions.iter().any(|condition| condition.is_withheld(request.values)) {
             text += ", because the provider left out the claim";
         }
+        if let Some(claim) = conditions.iter().find_map(|one| one.omitted_claim(request.values)) {
+            let condition = crate::null_condition(claim);
+            let _ =
+                write!(text, ", because the token lacks `{claim}`; `{condition}` would spare it");
+        }
         let is_team_policy = Team::from_policy_name(statement_ref.document).is_some();
         return (
             if is_team_policy { DenialKind::BeyondTeam } else { DenialKind::ExplicitDeny },

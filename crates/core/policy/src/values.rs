@@ -33,6 +33,17 @@ pub trait ConditionValues {
         false
     }
 
+    /// Whether the caller's token could have the claim with this condition key, but says nothing
+    /// about it. An empty list is not omitted.
+    fn is_omitted(&self, _claim: &str) -> bool {
+        false
+    }
+
+    /// Whether the key had no value before an upgrade, and its value must not give access yet.
+    fn is_held_back(&self, _key: Key) -> bool {
+        false
+    }
+
     /// Returns the number of pairs in the request's encryption context.
     fn context_len(&self) -> usize;
 }

@@ -579,3 +579,6 @@ pub const JOURNAL_SMALL_SHARE_BYTES: u64 = 1 << 20;
 /// quarter is reserved for administrators and the cluster, because a team's lead can create any
 /// number of persons.
 pub const JOURNAL_BYTES_MAX: u64 = 1 << 30;
+/// How much of the journal is searched for a refused policy document, which an undo may be putting
+/// back. That is tens of thousands of changes, and takes some milliseconds.
+pub const JOURNAL_SEARCH_BYTES_MAX: usize = 16 << 20;

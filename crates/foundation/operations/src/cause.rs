@@ -70,6 +70,8 @@ pub enum DenialKind {
     BeyondTeam,
     /// The person is locked out.
     LockedOut,
+    /// A `Deny` of a trust policy applies only because the caller's token lacks a claim.
+    MissingClaim,
     /// Another `Deny` applies.
     ExplicitDeny,
     /// The token's fixed role does not allow the operation.
@@ -94,10 +96,11 @@ impl DenialKind {
     /// The name of the audit event parameter that contains the denial kind.
     pub const FIELD: &str = "denial_kind";
 
-    const ALL: [Self; 12] = [
+    const ALL: [Self; 13] = [
         Self::MissingKey,
         Self::BeyondTeam,
         Self::LockedOut,
+        Self::MissingClaim,
         Self::ExplicitDeny,
         Self::FixedRole,
         Self::OtherContexts,
@@ -117,6 +120,7 @@ impl DenialKind {
             Self::MissingKey => "missing_key",
             Self::BeyondTeam => "beyond_team",
             Self::LockedOut => "locked_out",
+            Self::MissingClaim => "missing_claim",
             Self::ExplicitDeny => "explicit_deny",
             Self::FixedRole => "fixed_role",
             Self::OtherContexts => "other_contexts",

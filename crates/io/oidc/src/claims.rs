@@ -29,7 +29,7 @@ pub struct TokenClaims {
     /// Names of claims that the holder has, but that the provider left out of the token.
     pub withheld: Vec<String>,
     /// Names of claims that the token has without a value, such as an empty list of groups.
-    empty: Vec<String>,
+    pub empty: Vec<String>,
 }
 
 impl TokenClaims {

@@ -263,8 +263,8 @@ fn node_conditions(core: &NodeCore) -> [WarningCondition; 7] {
             core.lifecycle
                 .serving_cluster()
                 .is_ok_and(|cluster| cluster.migration.holds_anything()),
-            "the upgrade would give more access or change a feed's event names, so those parts are \
-             held back",
+            "the upgrade changes the effect of some policies or feeds, and whatever would give more \
+             access is held back",
             "an administrator must run `strongroom cluster migration`",
         ),
         (

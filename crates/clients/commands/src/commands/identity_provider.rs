@@ -54,8 +54,8 @@ pub(crate) struct PutArgs {
     /// File with additional CA certificates to trust for the provider's URL, PEM
     #[arg(long, value_name = "FILE")]
     provider_ca: Option<PathBuf>,
-    /// Refuse tokens that lack these claims, so that nobody avoids a Deny by omitting one; `none`
-    /// clears the list [default: unchanged]
+    /// Refuse tokens that lack these claims, for every role; `none` clears the list [default:
+    /// unchanged]
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     required_claims: Option<Vec<String>>,
     /// CA certificate to verify nodes with, PEM. Without --provider-ca, it is also trusted for the

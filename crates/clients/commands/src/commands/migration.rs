@@ -11,13 +11,14 @@ use crate::{
     connect::CommandSession,
     output::{Output, printable},
     progress::with_spinner,
+    workflows::look_up,
 };
 
 #[derive(Args)]
 #[command(after_help = "\
 An upgrade can give an effect to statements that had none, and can change the event names of a
-feed. The cluster then holds those parts back, while key operations go on. Mend the listed
-documents, or accept the list.
+feed. The cluster then holds those parts back, while key operations go on. The list also has the
+roles that already refuse tokens without a claim. Mend the listed documents, or accept the list.
 
 Examples:
   strongroom cluster migration
@@ -45,8 +46,22 @@ pub(crate) async fn run(args: MigrationArgs, session: &CommandSession) -> anyhow
     if held.changes.is_empty() {
         return output.print_text("Nothing is held back.");
     }
-    output.print_text("The upgrade would change the following, so the cluster holds it back:")?;
+    output.print_text(
+        "The upgrade changes the following, and holds back whatever gives more access:",
+    )?;
     print_held_changes(output, &held)
+}
+
+/// Returns a line for `status` that names the documents and feeds on the list, if the caller may read
+/// it. Anybody can read a node's own warning, so that one has no names.
+pub(crate) async fn name_subjects(session: &CommandSession) -> Option<String> {
+    const SUBJECTS_SHOWN: usize = 20;
+    let held = look_up(&session.client, ListHeldChangesRequest {}).await.ok()??;
+    let mut subjects = Vec::from_iter(held.changes.iter().map(|change| change.subject.as_str()));
+    subjects.dedup();
+    let more = if subjects.len() > SUBJECTS_SHOWN { ", and more" } else { "" };
+    subjects.truncate(SUBJECTS_SHOWN);
+    (!subjects.is_empty()).then(|| format!("the upgrade affects: {}{more}", subjects.join(", ")))
 }
 
 /// Returns the list as JSON output.

@@ -51,12 +51,16 @@ pub(crate) async fn run(
         responses.iter().any(|(_, response)| response.as_ref().is_ok_and(serves_key_operations));
     // Check the certificates of all profiles: an operator's is used only in emergencies, so its
     // expiry would go unnoticed.
-    let certificate_warnings = expiry::warnings_for_all_profiles(&session.settings, environment);
+    let mut warnings = expiry::warnings_for_all_profiles(&session.settings, environment);
+    let mut statuses = responses.iter().filter_map(|(_, response)| response.as_ref().ok());
+    if serving && statuses.any(|status| status.warnings.iter().any(|one| one.kind == "migration")) {
+        warnings.extend(super::migration::name_subjects(&session).await);
+    }
     if session.output.is_json() {
-        print_cluster_status_json(session.output, &responses, serving, &certificate_warnings)?;
+        print_cluster_status_json(session.output, &responses, serving, &warnings)?;
     } else {
         print_cluster_status_table(session.output, &responses)?;
-        certificate_warnings.iter().try_for_each(|line| {
+        warnings.iter().try_for_each(|line| {
             session.output.print_wrapped(format!("Warning: {}", printable(line)))
         })?;
     }
@@ -130,7 +134,8 @@ fn print_cluster_status_json(
         nodes: Vec<NodeStatusItem<'a>>,
         /// Whether at least one node is unsealed, ready and accepting key operations.
         serving: bool,
-        /// Warnings about expiring certificates in this machine's profiles.
+        /// Warnings about expiring certificates in this machine's profiles, and about what an upgrade
+        /// affects.
         warnings: &'a [String],
         /// The ids of the members whose status is not in `nodes`.
         other_members: Vec<u64>,

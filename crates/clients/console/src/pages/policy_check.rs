@@ -3,8 +3,10 @@
 use data_encoding::HEXLOWER;
 use sha2::{Digest as _, Sha256};
 use strongroom_admin_workflows::{application, names, unmatched};
-use strongroom_policy::{PolicyDocument, PolicyKind};
-use strongroom_wire::v1::{DescribeKeyRequest, SimulatePrincipalPolicyRequest, SimulatedDecision};
+use strongroom_policy::{LintConcern, PolicyDocument, PolicyKind, lint_at};
+use strongroom_wire::v1::{
+    DescribeKeyRequest, SimulatePrincipalPolicyRequest, SimulatedDecision, WhoAmIRequest,
+};
 
 use crate::{api::ConsoleApiClient, form::Form, problem::ConsoleError};
 
@@ -15,7 +17,8 @@ pub(crate) struct PolicyCheck {
     pub(crate) problem: String,
     /// The linter's warnings about the draft policy, which its author must accept before saving.
     pub(crate) advice: Vec<String>,
-    /// The values in the policy that match nothing in the cluster. They don't prevent saving.
+    /// The values in the policy that match nothing in the cluster. The cluster decides whether they
+    /// prevent saving.
     pub(crate) unmatched: Vec<String>,
     /// The hash of the checked document. A form that sends it back accepts the advice.
     pub(crate) digest: String,
@@ -51,7 +54,15 @@ impl PolicyCheck {
         text: &str,
     ) -> Self {
         let Ok(document) = PolicyDocument::parse(kind, text.as_bytes()) else { return self };
-        Self { unmatched: unmatched::check_document(api, document).await, ..self }
+        // Whether a `Deny` holds can depend on the cluster's account and region.
+        let caller = api.send(WhoAmIRequest {}).await.unwrap_or_default();
+        let warnings = lint_at(&document, unmatched::arn_scope(&caller).into());
+        let gaps =
+            warnings.iter().filter(|one| matches!(one.concern, LintConcern::WiderThanItReads(_)));
+        let gaps = gaps.map(ToString::to_string).filter(|gap| !self.advice.contains(gap));
+        let mut findings = Vec::from_iter(gaps);
+        findings.extend(unmatched::check_document(api, document).await);
+        Self { unmatched: findings, ..self }
     }
 
     /// Returns `true` if the policy may be saved: it is valid, and its author has accepted any

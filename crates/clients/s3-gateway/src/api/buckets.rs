@@ -4,7 +4,8 @@ use s3s::{S3Result, dto::*, s3_error};
 use serde_json::Value;
 use strongroom_base::{Region, limits::KEY_ID_CHARS_MAX};
 use strongroom_policy::{
-    Action, LintConcern, PolicyDocument, PolicyKind, find_refusal_reason, lint,
+    Action, ArnScope, LintConcern, PolicyDocument, PolicyKind, PolicySite, RefusalRules,
+    find_refusal_reason, lint,
 };
 
 use super::{bucket_tags, public_access};
@@ -242,7 +243,7 @@ pub(super) async fn put_bucket_policy(
     call: &S3Call,
     input: PutBucketPolicyInput,
 ) -> S3Result<PutBucketPolicyOutput> {
-    let AuthorizedBucket { bucket, name_generation, .. } =
+    let AuthorizedBucket { bucket, name_generation, account, .. } =
         gateway.authorize(call, Action::PutBucketPolicy, &input.bucket, "").await?;
     let document = PolicyDocument::parse(PolicyKind::Bucket, input.policy.as_bytes());
     let document = document.map_err(|error| s3_error!(MalformedPolicy, "{error}"))?;
@@ -257,19 +258,22 @@ pub(super) async fn put_bucket_policy(
                 .statement
                 .is_none_or(|index| document.is_statement_new(index, previous_policy.as_ref()))
     });
-    if let Some(advice) =
-        mistake.or_else(|| find_refusal_reason(&document, previous_policy.as_ref()))
-    {
-        return Err(s3_error!(MalformedPolicy, "{}", advice.concern));
-    }
-    if let Some(id) = document.deleted_principal() {
-        return Err(s3_error!(MalformedPolicy, "Invalid principal in policy: {id} was deleted."));
-    }
     if let Some(other) = find_other_bucket(&input.policy, &input.bucket) {
         return Err(s3_error!(
             MalformedPolicy,
             "The policy names the bucket {other}, not this one."
         ));
+    }
+    let scope = ArnScope { account: &account, ..ArnScope::UNKNOWN };
+    let site = PolicySite { scope, owner: Some(&input.bucket) };
+    let rules = RefusalRules::new(gateway.config.is_emulated);
+    if let Some(advice) =
+        find_refusal_reason(&document, previous_policy.as_ref(), site, rules).or(mistake)
+    {
+        return Err(s3_error!(MalformedPolicy, "{}", advice.concern));
+    }
+    if let Some(id) = document.deleted_principal() {
+        return Err(s3_error!(MalformedPolicy, "Invalid principal in policy: {id} was deleted."));
     }
     gateway
         .try_change_bucket(&input.bucket, |bucket| {

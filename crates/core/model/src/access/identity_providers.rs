@@ -118,6 +118,8 @@ pub struct WebIdentity {
     pub claims: BTreeMap<String, Vec<String>>,
     /// The names of claims that apply to the holder, but that the provider left out of the token.
     pub withheld_claims: Vec<String>,
+    /// The names of claims that the token has without a value, such as an empty list of groups.
+    pub empty_claims: Vec<String>,
     /// The role that the holder wants to assume.
     pub role: PrincipalReference,
 }
@@ -136,6 +138,19 @@ impl WebIdentity {
         let mut keys = self.withheld_claims.iter().flat_map(|claim| self.condition_keys(claim));
         keys.any(|withheld| withheld.eq_ignore_ascii_case(key))
     }
+
+    /// Returns whether this condition key refers to a claim of the token's provider about which the
+    /// token says nothing. The holder may have signed in without its scope.
+    pub(crate) fn omits(&self, key: &str) -> bool {
+        let claim = self.condition_keys("").find_map(|prefix| {
+            let (start, claim) = key.split_at_checked(prefix.len())?;
+            start.eq_ignore_ascii_case(&prefix).then_some(claim)
+        });
+        let mut mentioned =
+            self.claims.keys().chain(&self.empty_claims).chain(&self.withheld_claims);
+        claim.is_some_and(|claim| !mentioned.any(|name| name.eq_ignore_ascii_case(claim)))
+    }
+
     /// Returns the id of the token's holder. Requests are counted under this id, because the role
     /// is not responsible for them.
     pub(crate) fn holder_id(&self) -> PrincipalId {

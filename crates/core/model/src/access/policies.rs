@@ -6,13 +6,15 @@
 //! would silently lift its denials.
 
 pub(crate) mod changes;
+mod checks;
 pub(crate) mod holders;
 pub(crate) mod inline;
 pub(crate) mod versions;
 pub(crate) mod views;
 
 use strongroom_audit::Operation;
-use strongroom_base::{AccountId, UnixMillis, limits};
+use strongroom_base::{UnixMillis, limits};
+use strongroom_operations::ObjectKind;
 use strongroom_policy::{self as policy, PolicyDocument, PolicyKind};
 
 use crate::{
@@ -113,6 +115,11 @@ impl PolicyName {
     /// Starts an audit event for an operation on this policy.
     fn start_event(&self, caller: &AuthenticatedCaller, operation: Operation) -> EventDraft {
         EventDraft::by_caller(caller, operation).parameter(POLICY_PARAMETER, &self.name)
+    }
+
+    /// Returns the policy's name in the journal of changes.
+    fn journal_object(&self) -> String {
+        ObjectKind::Policy.object(&self.name)
     }
 
     fn row_id(&self, ctx: &DecisionContext<'_>) -> RowId {
@@ -251,45 +258,6 @@ impl ParsedPolicy {
     /// [`Refusal::MalformedPolicy`], which reports where the mistake is.
     pub(crate) fn new_compact(kind: PolicyKind, text: &str) -> Result<Self, Refusal> {
         Self::new(kind, policy::compact_json(text))
-    }
-
-    /// Checks that this document may replace `before`. Refuses a new or changed statement that
-    /// restricts less than it appears to.
-    pub(crate) fn check_as_replacement(
-        &self,
-        before: Option<&PolicyDocument>,
-    ) -> Result<(), Refusal> {
-        let refusal = policy::find_refusal_reason(&self.document, before);
-        refusal.map_or(Ok(()), |advice| Err(Refusal::MalformedPolicy(advice.to_string().into())))
-    }
-
-    /// Checks that an identity-based or session policy may replace `before`, and returns advice for
-    /// its author.
-    pub(crate) fn check_for_cluster(
-        &self,
-        ctx: &DecisionContext<'_>,
-        before: Option<&PolicyDocument>,
-    ) -> Result<Vec<String>, Refusal> {
-        self.check_as_replacement(before).map(|()| self.advice(&ctx.cluster.account))
-    }
-
-    /// Returns warnings about likely mistakes in the document, such as ARNs of an account other
-    /// than `account`.
-    #[must_use]
-    pub fn advice(&self, account: &AccountId) -> Vec<String> {
-        let advice = policy::lint(&self.document);
-        let foreign = self.foreign_account(account.as_str()).map(|foreign| {
-            format!("it names the account {foreign}, but the account of this cluster is {account}")
-        });
-        advice.iter().map(ToString::to_string).chain(foreign).collect()
-    }
-
-    /// Returns the first account id in the document's ARNs that differs from `account`.
-    fn foreign_account(&self, account: &str) -> Option<&str> {
-        let arns = self.text.split('"').filter(|text| text.starts_with("arn:"));
-        let mut accounts = arns.filter_map(|arn| arn.split(':').nth(4));
-        let is_account = |text: &str| text.len() == 12 && text.bytes().all(|b| b.is_ascii_digit());
-        accounts.find(|other| is_account(other) && *other != account)
     }
 }
 

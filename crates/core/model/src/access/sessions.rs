@@ -31,7 +31,7 @@ use crate::{
         teams::{team_can_read_policy, team_of_path},
         tokens::expiry_after,
     },
-    decision::{DecisionOutcome, DecisionReader, or_return},
+    decision::{DecisionOutcome, DecisionReader},
     decision_context::DecisionContext,
     errors::{FieldProblem, Refusal},
     events::{EventDraft, facts},
@@ -44,7 +44,7 @@ use crate::{
 };
 
 pub use self::{
-    assumable::{AssumableRole, SignInApplicant},
+    assumable::{AssumableRole, NearMisses, SignInApplicant},
     labels::SessionLabels,
     user_session::{GetSessionToken, get_session_token},
 };
@@ -231,8 +231,11 @@ impl AssumeRole {
         reader: &mut DecisionReader<'_>,
         caller: &AuthenticatedCaller,
     ) -> Result<Result<Vec<FoundPolicy>, Refusal>, ReadError> {
-        if let Some(policy) = &self.policy {
-            or_return!(policy.check_for_cluster(reader.ctx, None));
+        let site = reader.ctx.cluster.arn_scope().into();
+        if let Some(policy) = &self.policy
+            && let Some(reason) = policy.find_refusal_reason(reader.ctx, None, site)
+        {
+            return Ok(Err(Refusal::MalformedPolicy(reason.to_string().into())));
         }
         let prefix = reader.ctx.cluster.identity_arn("policy/");
         // A team member may name only policies that the team can read: a denial's cause quotes the

@@ -6,7 +6,10 @@
 use strongroom_audit::Operation;
 use strongroom_base::limits;
 use strongroom_crypto::Entropy;
-use strongroom_policy::{Action, IneffectiveProviderName, PolicyDocument, PolicyKind};
+use strongroom_operations::ObjectKind;
+use strongroom_policy::{
+    Action, IneffectiveProviderName, PolicyDocument, PolicyKind, RefusalRules,
+};
 
 use crate::{
     access::{
@@ -74,7 +77,7 @@ impl RoleSettings {
     /// Returns warnings about likely mistakes in the trust policy.
     pub fn advice(&self, ctx: &DecisionContext<'_>) -> Result<Vec<String>, ReadError> {
         let Some(trust) = &self.trust_policy_document else { return Ok(Vec::new()) };
-        let mut advice = trust.advice(&ctx.cluster.account);
+        let mut advice = trust.advice(ctx.cluster.arn_scope().into());
         advice.extend(
             ineffective_trust_policy_names(ctx, &trust.document)?.iter().map(ToString::to_string),
         );
@@ -86,21 +89,29 @@ impl RoleSettings {
     fn check_trust_policy(
         &self,
         reader: &mut DecisionReader<'_>,
+        role_name: &str,
         before: Option<&RoleTrust>,
     ) -> Result<Option<Refusal>, ReadError> {
         let Some(trust) = &self.trust_policy_document else { return Ok(None) };
-        if let Err(refusal) = trust.check_as_replacement(before.map(|before| &before.document)) {
-            return Ok(Some(refusal));
-        }
+        let ctx = reader.ctx;
+        let rules = ctx.refusal_rules();
         let before = before.map(|before| &before.document);
         let is_refused = |name: &IneffectiveProviderName| {
-            name.is_gap && trust.document.is_statement_new(name.statement, before)
+            let is_gap = name.is_gap || (name.is_denied_principal && rules == RefusalRules::All);
+            is_gap
+                && rules != RefusalRules::Aws
+                && trust.document.is_statement_new(name.statement, before)
         };
-        if let Some(name) = ineffective_trust_policy_names(reader.ctx, &trust.document)?
-            .into_iter()
-            .find(is_refused)
-        {
-            return Ok(Some(Refusal::MalformedPolicy(name.to_string().into())));
+        let reason = match trust.find_refusal_reason(ctx, before, ctx.cluster.arn_scope().into()) {
+            Some(reason) => Some(reason.to_string()),
+            None => {
+                let names = ineffective_trust_policy_names(ctx, &trust.document)?;
+                names.into_iter().find(is_refused).map(|name| name.to_string())
+            }
+        };
+        let object = ObjectKind::Role.object(role_name);
+        if let Err(refusal) = trust.refuse_unless_put_back(ctx, &object, reason)? {
+            return Ok(Some(refusal));
         }
         Ok(find_unknown_principal(reader, &trust.document)?.map(|arn| {
             let message = format!("the trust policy names {arn}, which does not exist");
@@ -160,7 +171,7 @@ pub fn create_role(
     let mut reader = DecisionReader::for_caller(ctx, caller);
     let entity = options.permit_creation(&mut reader, caller, OPERATION, name.as_str())?;
     let (entity, proof) = or_refuse!(reader, event, entity);
-    if let Some(refusal) = settings.check_trust_policy(&mut reader, None)? {
+    if let Some(refusal) = settings.check_trust_policy(&mut reader, name.as_str(), None)? {
         return Ok(reader.refuse(event, refusal));
     }
     let role = NewPrincipal::claim_name(&mut reader, PrincipalKind::Role, name, entropy)?;
@@ -208,7 +219,7 @@ pub fn update_role(
     }
     let (RoleWithTrust { role, trust }, proof) = found.expect("a change needs at least one action");
     let event = event.fact(facts::principal(role.id));
-    if let Some(refusal) = settings.check_trust_policy(&mut reader, Some(&trust))? {
+    if let Some(refusal) = settings.check_trust_policy(&mut reader, &role.name, Some(&trust))? {
         return Ok(reader.refuse(event, refusal));
     }
     let generation = name_generation(&mut reader)?;

@@ -309,6 +309,7 @@ impl<'a> InitInput<'a> {
             applied: self.applied,
             cluster_time: UnixMillis::default(),
             clocks: crate::Clocks::of_one_node(self.node_time),
+            is_emulated: false,
         }
     }
 

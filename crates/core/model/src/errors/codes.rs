@@ -209,10 +209,15 @@ impl Refusal {
             Self::AccessDenied { role, operation } => {
                 vec![("role", role.name().to_owned()), ("operation", operation.name().to_owned())]
             }
-            Self::NotAuthorised { operation, action, team, .. } => {
+            Self::NotAuthorised { operation, action, team, kind, .. } => {
                 let mut metadata = vec![("operation", operation.name().to_owned())];
                 metadata.extend(action.map(|action| ("action", action.name().to_owned())));
                 metadata.extend(team.as_ref().map(|team| ("team", team.to_string())));
+                // The message tells the caller this kind anyway.
+                if *kind == strongroom_operations::DenialKind::MissingClaim {
+                    metadata
+                        .push((strongroom_operations::DenialKind::FIELD, kind.name().to_owned()));
+                }
                 metadata
             }
             Self::InvalidPrincipalInPolicy(_) => cause(ErrorCause::InvalidPrincipal),

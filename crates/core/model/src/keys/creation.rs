@@ -456,7 +456,7 @@ fn check_policy(
     // The key has no stored policy yet that could be evaluated.
     let key = Key { has_policy: false, ..key.clone() };
     or_return!(policy.check_principals_and_lockout(reader, caller, access_request, &key)?);
-    or_return!(policy.check_restrictions(key.id, None));
+    or_return!(policy.check_restrictions(reader.ctx, key.id, None)?);
     reader.expect_absent(RowTable::KeyPolicies, RowId::key(key.id));
     Ok(Ok(()))
 }

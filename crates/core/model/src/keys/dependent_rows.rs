@@ -129,6 +129,7 @@ mod tests {
             applied: LogIndex(1),
             cluster_time: UnixMillis(1),
             clocks: crate::Clocks::of_one_node(UnixMillis(1)),
+            is_emulated: false,
         };
         let mut reader = DecisionReader::for_cluster(&ctx);
         let belongings = KeyDependentRows::read(&mut reader, key)?;

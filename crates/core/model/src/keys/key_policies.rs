@@ -2,9 +2,10 @@
 //! `PutKeyPolicy`.
 
 use strongroom_audit::Operation;
-use strongroom_base::{AccountId, KeyId};
+use strongroom_base::KeyId;
+use strongroom_operations::ObjectKind;
 use strongroom_policy::{
-    PolicyKind, check_key_policy_lockout, default_key_policy, find_deny_for_other_keys,
+    ArnScope, PolicyKind, PolicySite, check_key_policy_lockout, default_key_policy,
 };
 
 use crate::{
@@ -53,14 +54,10 @@ impl NewKeyPolicy {
         })
     }
 
-    /// Returns warnings about likely mistakes in the document, as the policy of `key`.
+    /// Returns warnings about likely mistakes in the document, as the policy of `key` in `scope`.
     #[must_use]
-    pub fn advice(&self, account: &AccountId, key: KeyId) -> Vec<String> {
-        let mut advice = self.parsed_policy.advice(account);
-        let for_others =
-            find_deny_for_other_keys(&self.parsed_policy.document, None, &key.to_string());
-        advice.extend(for_others.as_ref().map(ToString::to_string));
-        advice
+    pub fn advice(&self, scope: ArnScope<'_>, key: KeyId) -> Vec<String> {
+        self.parsed_policy.advice(PolicySite { scope, owner: Some(&key.to_string()) })
     }
 
     /// Returns the JSON text to store.
@@ -73,23 +70,37 @@ impl NewKeyPolicy {
         RequestDetail::bypass_lockout_check(self.bypasses_lockout_check)
     }
 
-    /// Returns whether a statement restricts less than it appears to.
-    #[must_use]
-    pub fn has_ineffective_restriction(&self, key: KeyId) -> bool {
-        self.check_restrictions(key, None).is_err()
-    }
-
     /// Refuses a new or changed statement that restricts less than it appears to.
     pub(crate) fn check_restrictions(
         &self,
+        ctx: &DecisionContext<'_>,
         key: KeyId,
         before: Option<&KeyPolicy>,
-    ) -> Result<(), Refusal> {
+    ) -> ReadOutcome<()> {
+        let id = key.to_string();
+        let site = PolicySite { scope: ctx.cluster.arn_scope(), owner: Some(&id) };
         let before = before.map(|before| &before.document);
-        self.parsed_policy.check_as_replacement(before)?;
-        let refusal =
-            find_deny_for_other_keys(&self.parsed_policy.document, before, &key.to_string());
-        refusal.map_or(Ok(()), |advice| Err(Refusal::MalformedPolicy(advice.to_string().into())))
+        let reason = self.parsed_policy.find_refusal_reason(ctx, before, site);
+        self.parsed_policy.refuse_unless_put_back(ctx, &ObjectKind::Key.object(key), reason)
+    }
+
+    /// Like [`Self::check_restrictions`], for the replica of `key` in `region`.
+    pub(crate) fn check_restrictions_of_replica(
+        &self,
+        ctx: &DecisionContext<'_>,
+        key: KeyId,
+        region: &str,
+        primary_policy: Option<&KeyPolicy>,
+    ) -> Result<(), Refusal> {
+        let id = key.to_string();
+        let primary = PolicySite { scope: ctx.cluster.arn_scope(), owner: Some(&id) };
+        let replica = PolicySite { scope: ArnScope { region, ..primary.scope }, ..primary };
+        // A copy of the primary key's policy may keep the flaws that it has there. But a `Deny` that
+        // holds there must also hold for the replica, which has another ARN.
+        let is_flawed = self.parsed_policy.find_refusal_reason(ctx, None, primary).is_some();
+        let before = primary_policy.filter(|_| is_flawed).map(|policy| &policy.document);
+        let reason = self.parsed_policy.find_refusal_reason(ctx, before, replica);
+        reason.map_or(Ok(()), |reason| Err(Refusal::MalformedPolicy(reason.to_string().into())))
     }
 
     /// Checks that every principal in the policy exists and, unless that check is bypassed, that
@@ -191,7 +202,7 @@ pub fn put_key_policy(
     let id = RowId::key(key.id);
     let row = policy.to_row(&mut reader)?;
     let before = reader.find::<KeyPolicy>(id)?;
-    if let Err(refusal) = policy.check_restrictions(key.id, before.as_deref()) {
+    if let Err(refusal) = policy.check_restrictions(ctx, key.id, before.as_deref())? {
         return Ok(reader.refuse(event, refusal));
     }
     let request = ChangeRequest::new(OPERATION)

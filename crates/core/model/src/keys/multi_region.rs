@@ -147,7 +147,13 @@ pub fn replicate_key(
     }
     if let Some(policy) = replica.as_ref().and_then(|(replica, _)| replica.policy.as_ref()) {
         let primary_policy = reader.find::<KeyPolicy>(RowId::key(key.id))?;
-        if let Err(refusal) = policy.check_restrictions(key.id, primary_policy.as_deref()) {
+        let checked = policy.check_restrictions_of_replica(
+            ctx,
+            key.id,
+            region.as_str(),
+            primary_policy.as_deref(),
+        );
+        if let Err(refusal) = checked {
             return Ok(reader.refuse(event, refusal));
         }
     }

@@ -5,19 +5,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use sha2::{Digest as _, Sha256};
-use strongroom_base::PrincipalId;
+use strongroom_base::{KeyId, PrincipalId};
 use strongroom_policy::{
-    AccessGain, Team, gains_from_extended_names, gains_from_iam_permissions, gains_from_waiver,
+    AccessGain, Team, gains_from_condition_keys, gains_from_extended_names,
+    gains_from_iam_permissions, gains_from_waiver, losses_from_omitted_claims,
 };
 
 use crate::{
     Role,
     access::teams::is_team_policy,
     rows::{
-        AuditFeed, IamPermissions, IdentityProvider, InlinePolicy, ManagedPolicy, PolicyDetails,
-        Principal, RoleTrust, Row, StrictPermissions, TokenRecord,
+        AuditFeed, IamPermissions, IdentityProvider, InlinePolicy, KeyPolicy, ManagedPolicy,
+        PolicyDetails, Principal, RoleTrust, Row, StrictPermissions, TokenRecord,
         cluster::ClusterInfo,
-        migration::{MigrationState, name_hash, waiver_hash},
+        migration::{
+            MigrationState, condition_keys_hash, name_hash, omitted_claims_hash, waiver_hash,
+        },
         name_index::NameIndex,
         read::ReadError,
         tables::{RowId, RowTable},
@@ -113,8 +116,8 @@ pub fn token_roles(rows: &impl RowScanner) -> Result<BTreeSet<(PrincipalId, Role
     Ok(roles)
 }
 
-/// One thing that would give more access, or other event names, after the migration. Not `Debug`, to
-/// keep names out of traces.
+/// One thing that would give more access or other event names after the migration, or that refuses
+/// sign-ins. Not `Debug`, to keep names out of traces.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub struct HeldChange {
     /// The document or feed, such as `policy orders`.
@@ -197,6 +200,7 @@ pub fn held_changes(rows: &impl RowScanner) -> Result<HeldChanges, ReadError> {
         })?;
     }
 
+    add_condition_keys(rows, &mut held)?;
     add_trust_policies(rows, &mut held)?;
 
     rows.scan(|_, feed: &AuditFeed| {
@@ -217,9 +221,33 @@ pub fn held_changes(rows: &impl RowScanner) -> Result<HeldChanges, ReadError> {
     Ok(held)
 }
 
-/// Adds the statements of trust policies that gain by the extended names of a provider.
+/// Adds the statements that gain by the values of the new condition keys.
+fn add_condition_keys(rows: &impl RowScanner, held: &mut HeldChanges) -> Result<(), ReadError> {
+    let hash = condition_keys_hash(rows.index());
+    if rows.cluster().is_migrated() && !rows.cluster().migration.holds_name(&hash) {
+        return Ok(());
+    }
+    rows.scan(|_, policy: &ManagedPolicy| {
+        let gains = gains_from_condition_keys(&policy.document);
+        held.add(&format!("policy {}", policy.name), &policy.text, gains, Some(&hash));
+    })?;
+    rows.scan(|_, policy: &InlinePolicy| {
+        let gains = gains_from_condition_keys(&policy.document);
+        held.add(&policy.label, &policy.text, gains, Some(&hash));
+    })?;
+    rows.scan(|row, policy: &KeyPolicy| {
+        let key = KeyId::from_slice(row.as_bytes()).map(|key| key.to_string()).unwrap_or_default();
+        let gains = gains_from_condition_keys(&policy.document);
+        held.add(&format!("policy of key {key}"), &policy.text, gains, Some(&hash));
+    })
+}
+
+/// Adds the statements of trust policies that gain by the extended names of a provider, and those
+/// that begin to refuse tokens without a claim.
 fn add_trust_policies(rows: &impl RowScanner, held: &mut HeldChanges) -> Result<(), ReadError> {
     let cluster = rows.cluster();
+    let claims_hash = omitted_claims_hash(rows.index());
+    let lists_claims = !cluster.is_migrated() || cluster.migration.holds_name(&claims_hash);
     let mut providers = Vec::new();
     rows.scan(|row, provider: &IdentityProvider| {
         // A provider's row id is the hash of its name.
@@ -227,25 +255,36 @@ fn add_trust_policies(rows: &impl RowScanner, held: &mut HeldChanges) -> Result<
             true => cluster.migration.holds_name(row.as_bytes()),
             false => !provider.stored_extended_names,
         };
-        providers.extend(is_held.then(|| (row, provider.issuer.clone())));
+        providers.extend((is_held || lists_claims).then(|| (row, provider.clone(), is_held)));
     })?;
     if providers.is_empty() {
         return Ok(());
     }
 
-    let mut gains_by_role = BTreeMap::<_, Vec<_>>::new();
+    let mut changes_by_role = BTreeMap::<_, Vec<_>>::new();
     rows.scan(|role, trust: &RoleTrust| {
-        for (provider, issuer) in &providers {
-            let gains = gains_from_extended_names(&trust.document, issuer);
-            if !gains.is_empty() {
-                gains_by_role.entry(role).or_default().push((*provider, trust.text.clone(), gains));
+        let mut add = |held_name: &[u8], changes: Vec<AccessGain>| {
+            if !changes.is_empty() {
+                let entry = (held_name.to_vec(), trust.text.clone(), changes);
+                changes_by_role.entry(role).or_default().push(entry);
+            }
+        };
+        for (row, IdentityProvider { issuer, required_claims, .. }, is_held) in &providers {
+            if *is_held {
+                add(row.as_bytes(), gains_from_extended_names(&trust.document, issuer));
+            }
+            if lists_claims {
+                add(
+                    &claims_hash,
+                    losses_from_omitted_claims(&trust.document, issuer, required_claims),
+                );
             }
         }
     })?;
     rows.scan(|row, role: &Principal| {
-        for (provider, text, gains) in gains_by_role.remove(&row).into_iter().flatten() {
+        for (held_name, text, changes) in changes_by_role.remove(&row).into_iter().flatten() {
             let subject = format!("trust policy of role {}", role.name);
-            held.add(&subject, &text, gains, Some(provider.as_bytes()));
+            held.add(&subject, &text, changes, Some(&held_name));
         }
     })
 }

@@ -17,7 +17,7 @@ pub struct MigrationState {
     /// Whether policies allow only what they did before the migration on users, roles, groups,
     /// policies and providers, and on the events and users of a key.
     pub(crate) holds_iam: bool,
-    /// The identity providers and feeds that are held back, and the waiver if it is. The record is
+    /// The identity providers and feeds that are held back, and the names below. The record is
     /// not encrypted, so it has the keyed hashes of their names.
     pub(crate) held_names: BTreeSet<Vec<u8>>,
     /// A session with an inline policy has ended if it began before this cluster time.
@@ -69,6 +69,18 @@ impl MigrationState {
 /// Returns the hash by which the cluster record names a provider or a feed.
 pub(crate) fn name_hash(index: &dyn NameIndex, table: RowTable, name: &str) -> Vec<u8> {
     index.row_id_for_name(table, name.as_bytes()).as_bytes().to_vec()
+}
+
+/// Returns the hash by which the cluster record holds back the new condition keys. No policy can have
+/// this name.
+pub(crate) fn condition_keys_hash(index: &dyn NameIndex) -> Vec<u8> {
+    name_hash(index, RowTable::Policies, "migration:condition-keys")
+}
+
+/// Returns the hash by which the cluster record notes that an administrator has yet to see the trust
+/// policies that refuse tokens without a claim. It holds nothing back.
+pub(crate) fn omitted_claims_hash(index: &dyn NameIndex) -> Vec<u8> {
+    name_hash(index, RowTable::Policies, "migration:omitted-claims")
 }
 
 /// Returns the hash by which the cluster record holds back the waiver of the second person. No

@@ -83,6 +83,12 @@ pub trait RowSource {
         Err(ReadError::dangling(RowTable::KeyMaterials))
     }
 
+    /// Returns the row ids of the newest entries in the journal of changes, as many as a decision
+    /// has time to search.
+    fn recent_journal_rows(&self) -> Result<Vec<RowId>, ReadError> {
+        Ok(Vec::new())
+    }
+
     /// Parses `material` into the form that signs and decrypts. Call this only after the key
     /// operation was authorised. Implementations may cache the result for the next operation on
     /// `key`.

@@ -27,7 +27,7 @@ fn encode_with_entries(
     journal::encode_with_entries(&mut decision, context, [1; 16], &mut world.now.clone()).unwrap()
 }
 
-fn commit(
+pub(crate) fn commit(
     world: &mut World,
     by: &AuthenticatedCaller,
     decision: Decision,

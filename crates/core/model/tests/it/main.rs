@@ -12,6 +12,7 @@ mod backups;
 mod ceremony;
 mod clocks;
 mod deletion;
+mod denials;
 mod grants;
 mod guards;
 mod import;

@@ -52,7 +52,7 @@ fn asked(role: &str, seconds: u32, external_id: &str, policy: &str) -> AssumeRol
 }
 
 impl World {
-    fn enter(
+    pub(crate) fn enter(
         &self,
         presented: PresentedCredentials<'_>,
     ) -> Result<AuthenticatedCaller, AuthenticationFailure> {
@@ -68,7 +68,7 @@ impl World {
         decided.unwrap().result.is_ok()
     }
 
-    fn role(&mut self, root: &TokenSecret, role: &str, trust: &str) {
+    pub(crate) fn role(&mut self, root: &TokenSecret, role: &str, trust: &str) {
         let made = self.administer(root, |ctx, by, entropy| {
             create_role(ctx, by, &name(role), &EntityOptions::default(), &settings(trust), entropy)
         });
@@ -386,6 +386,7 @@ fn a_deleted_provider_lets_nobody_in_any_more() {
             subject: subject.to_owned(),
             claims: BTreeMap::from([("sub".to_owned(), vec![subject.to_owned()])]),
             withheld_claims: Vec::new(),
+            empty_claims: Vec::new(),
             role: parse_role_reference("role", "worker").ok().unwrap(),
         })
     };

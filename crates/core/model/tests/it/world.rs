@@ -100,6 +100,12 @@ impl RowSource for View {
         Ok(new.unwrap().iter().map(|new| RowId::from_slice(&new.row_id).unwrap()).collect())
     }
 
+    fn recent_journal_rows(&self) -> Result<Vec<RowId>, ReadError> {
+        let rows =
+            strongroom_state::rows_page(&self.tables, RowTable::Journal.number(), None, 10_000);
+        Ok(rows.unwrap().iter().map(|(id, _)| RowId::from_slice(id).unwrap()).collect())
+    }
+
     fn last_use(&self, key: KeyId) -> Result<Option<AuditSequence>, ReadError> {
         Ok(strongroom_state::last_use(&self.tables, &key).unwrap().map(|used| used.last))
     }
@@ -120,6 +126,7 @@ impl View {
             applied: self.applied,
             cluster_time: cluster_time(&self.tables).unwrap(),
             clocks: strongroom_model::Clocks::of_one_node(self.node_time),
+            is_emulated: false,
         }
     }
 

@@ -92,6 +92,10 @@ impl ConditionValues for MaskedValues<'_> {
         self.read.borrow_mut().extend(facts);
     }
 
+    fn is_held_back(&self, key: Key) -> bool {
+        self.values.is_held_back(key)
+    }
+
     fn context_len(&self) -> usize {
         self.values.context_len()
     }

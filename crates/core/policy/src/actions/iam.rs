@@ -6,7 +6,7 @@
 
 use std::sync::LazyLock;
 
-use super::{Action, ActionSet, KMS_KEY_CONDITION_KEYS};
+use super::{Action, ActionSet};
 use crate::keys::Key;
 
 static IAM_ACTIONS: LazyLock<ActionSet> = LazyLock::new(|| ActionSet::matching("iam:*"));
@@ -46,7 +46,7 @@ impl Action {
 
     /// Whether the condition key has a value when this action is checked on a single KMS key.
     pub(crate) fn has_condition_key_on_single_key(self, key: Key) -> bool {
-        self.can_be_allowed_on_key() && KMS_KEY_CONDITION_KEYS.contains(&key)
+        self.can_be_allowed_on_key() && key.describes_kms_key()
     }
 }
 

@@ -110,6 +110,10 @@ const GRANT: &[Key] = &[
 /// The policy condition keys of `sts:GetWebIdentityToken`.
 const IDENTITY_TOKEN: &[Key] =
     &[Key::DurationSeconds, Key::IdentityTokenAudience, Key::StsSigningAlgorithm];
+/// The policy condition key for the algorithm of `kms:Encapsulate` and `kms:Decapsulate`.
+const KEM: &[Key] = &[Key::EncapsulationAlgorithm];
+/// The policy condition key for the name of the key policy that a request reads or sets.
+const KEY_POLICY: &[Key] = &[Key::PolicyName];
 /// The policy condition keys for the prefix, delimiter and page size with which an S3 bucket is
 /// listed.
 const LISTING: &[Key] = &[Key::S3Delimiter, Key::S3MaxKeys, Key::S3Prefix];
@@ -187,7 +191,7 @@ actions! {
     CreateCustomKeyStore = "kms:CreateCustomKeyStore": Write, Any [ACCOUNT];
     CreateGrant = "kms:CreateGrant": PermissionsManagement, KmsKey [CALL, CONTEXT, GRANT];
     CreateKey = "kms:CreateKey": Write, Any [CALL, TAGS, LOCKOUT, NEW_KEY];
-    Decapsulate = "kms:Decapsulate": Write, KmsKey [USE, ATTESTATION];
+    Decapsulate = "kms:Decapsulate": Write, KmsKey [USE, KEM, ATTESTATION];
     Decrypt = "kms:Decrypt": Write, KmsKey [USE, CIPHER, ATTESTATION];
     DeleteAlias = "kms:DeleteAlias": Write, AliasAndKey [CALL];
     DeleteCustomKeyStore = "kms:DeleteCustomKeyStore": Write, Any [ACCOUNT];
@@ -200,7 +204,7 @@ actions! {
     DisconnectCustomKeyStore = "kms:DisconnectCustomKeyStore": Write, Any [ACCOUNT];
     EnableKey = "kms:EnableKey": Write, KmsKey [CALL];
     EnableKeyRotation = "kms:EnableKeyRotation": Write, KmsKey [CALL, ROTATION];
-    Encapsulate = "kms:Encapsulate": Write, KmsKey [USE];
+    Encapsulate = "kms:Encapsulate": Write, KmsKey [USE, KEM];
     Encrypt = "kms:Encrypt": Write, KmsKey [USE, CIPHER];
     GenerateDataKey = "kms:GenerateDataKey": Write, KmsKey [USE, CIPHER, ATTESTATION];
     GenerateDataKeyPair = "kms:GenerateDataKeyPair": Write, KmsKey [USE, CIPHER, PAIR, ATTESTATION];
@@ -211,7 +215,7 @@ actions! {
     GenerateMac = "kms:GenerateMac": Write, KmsKey [USE, MAC];
     GenerateRandom = "kms:GenerateRandom": Write, Any [ATTESTATION];
     GetKeyLastUsage = "kms:GetKeyLastUsage": Read, KmsKey [CALL];
-    GetKeyPolicy = "kms:GetKeyPolicy": Read, KmsKey [CALL];
+    GetKeyPolicy = "kms:GetKeyPolicy": Read, KmsKey [CALL, KEY_POLICY];
     GetKeyRotationStatus = "kms:GetKeyRotationStatus": Read, KmsKey [CALL];
     GetParametersForImport = "kms:GetParametersForImport": Read, KmsKey [CALL, WRAPPING];
     GetPublicKey = "kms:GetPublicKey": Read, KmsKey [USE];
@@ -223,7 +227,7 @@ actions! {
     ListKeys = "kms:ListKeys": List, Any [BY_ALIAS, BY_TAG];
     ListResourceTags = "kms:ListResourceTags": List, KmsKey [CALL];
     ListRetirableGrants = "kms:ListRetirableGrants": List, Any [];
-    PutKeyPolicy = "kms:PutKeyPolicy": PermissionsManagement, KmsKey [CALL, LOCKOUT];
+    PutKeyPolicy = "kms:PutKeyPolicy": PermissionsManagement, KmsKey [CALL, KEY_POLICY, LOCKOUT];
     ReEncryptFrom = "kms:ReEncryptFrom": Write, KmsKey [USE, CIPHER, SAME_KEY];
     ReEncryptTo = "kms:ReEncryptTo": Write, KmsKey [USE, CIPHER, SAME_KEY];
     ReplicateKey = "kms:ReplicateKey": Write, KmsKey [CALL, REPLICA];

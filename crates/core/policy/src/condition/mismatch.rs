@@ -55,6 +55,11 @@ impl Condition {
                 "it expects {negation}{expected}, and the provider left out that claim"
             ));
         }
+        if values.is_held_back(self.key) {
+            return Some(
+                "the upgrade holds it back: see `strongroom cluster migration`".to_owned(),
+            );
+        }
         let actual = describe_request_values(values, self.key, &self.name);
         Some(format!("it expects {negation}{expected}, and the request has {actual}"))
     }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::keys::ConditionValueType;
+use crate::{actions::Action, error::nearest_name, keys::ConditionValueType};
 
 /// A lint warning about a policy document, with the statement that it concerns.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,6 +53,11 @@ pub enum LintConcern {
     /// The statement allows more, or denies less, than its reader expects.
     #[error("this statement limits less than it says: {0}")]
     WiderThanItReads(RestrictionGap),
+    /// A condition operator has no keys, so it is always true. New statements with one are refused.
+    #[error(
+        "`\"{operator}\": {{}}` compares nothing: add the condition key, or remove the operator"
+    )]
+    EmptyCondition { operator: String },
     /// Anyone with a token from the identity provider can assume the role.
     #[error(
         "this does not say whose tokens of {provider} are meant: add a condition on `{provider}:sub`"
@@ -142,6 +147,12 @@ pub enum RestrictionGap {
     /// A `Deny` can never apply.
     #[error("this `Deny` can never apply, because {0}: correct or remove it")]
     Deny(NeverAppliesReason),
+    /// A `Deny` matches no request for a resource of the cluster.
+    #[error("this `Deny` can never apply, because {0}")]
+    NeverMatches(DenyFlaw),
+    /// A `Deny` can match some requests, but not all that its author meant.
+    #[error("this `Deny` does not hold, because {0}")]
+    MissesSome(DenyFlaw),
     /// A condition of an `Allow` is always true.
     #[error(
         "its condition on `{0}` is always true, because no request has a value of it: remove it"
@@ -171,6 +182,43 @@ pub enum RestrictionGap {
         "it admits the tokens of every identity provider: name one in `Principal`, and compare `sub`"
     )]
     EveryIssuer,
+    /// The statement accepts every token of an identity provider, without saying so.
+    #[error(
+        "it admits everybody with a token of {provider}: compare `{provider}:sub`, or a claim such \
+         as `groups`. To admit everybody, add `\"StringLike\": {{\"{provider}:sub\": \"*\"}}`"
+    )]
+    EveryHolder { provider: String },
+}
+
+impl RestrictionGap {
+    /// Returns the gap for an action pattern that matches nothing, with the name that was probably
+    /// meant.
+    pub(super) fn for_unknown_action(pattern: &str) -> Self {
+        let nearest = nearest_name(pattern, Action::ALL.iter().map(|action| action.name()));
+        Self::Action { action: pattern.to_owned(), nearest }
+    }
+}
+
+/// What is wrong with a `Deny`, and how to write what its author probably meant.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{problem}: {advice}")]
+pub struct DenyFlaw {
+    problem: String,
+    advice: String,
+}
+
+impl DenyFlaw {
+    pub(super) fn new(problem: impl Into<String>, advice: impl Into<String>) -> Self {
+        Self { problem: problem.into(), advice: advice.into() }
+    }
+
+    pub(super) fn never_matches(self) -> RestrictionGap {
+        RestrictionGap::NeverMatches(self)
+    }
+
+    pub(super) fn misses_some(self) -> RestrictionGap {
+        RestrictionGap::MissesSome(self)
+    }
 }
 
 /// Formats the end of a policy lint warning that proposes the name that was probably meant. Empty

@@ -58,7 +58,7 @@ pub(super) fn value_forms(key: Key) -> Option<Vec<&'static str>> {
         _ if key.value_type() == ConditionValueType::Address => "<address>",
 
         Key::PrincipalArn => return Some(vec![USER_ARN, ROLE_ARN]),
-        Key::GranteePrincipal | Key::RetiringPrincipal => "arn:<any> <number>",
+        Key::GranteePrincipal | Key::RetiringPrincipal => "arn:<any> <number> <name>.<name>",
         Key::GrantOperations => {
             let names = crate::grant::GRANTABLE_ACTIONS
                 .map(|action| action.name().trim_start_matches("kms:"));
@@ -87,6 +87,8 @@ pub(super) fn value_forms(key: Key) -> Option<Vec<&'static str>> {
         Key::EncryptionAlgorithm => "SYMMETRIC_DEFAULT RSAES_OAEP_SHA_1 RSAES_OAEP_SHA_256",
         Key::MacAlgorithm => "HMAC_SHA_224 HMAC_SHA_256 HMAC_SHA_384 HMAC_SHA_512",
         Key::KeyAgreementAlgorithm => "ECDH",
+        Key::EncapsulationAlgorithm => "ML_KEM",
+        Key::PolicyName => "default",
         Key::MessageType => "RAW DIGEST EXTERNAL_MU PRE_HASH",
         Key::ExpirationModel => "KEY_MATERIAL_EXPIRES KEY_MATERIAL_DOES_NOT_EXPIRE",
         Key::GrantConstraintType => "EncryptionContextEquals EncryptionContextSubset",
@@ -95,7 +97,7 @@ pub(super) fn value_forms(key: Key) -> Option<Vec<&'static str>> {
         Key::PrincipalType => "User AssumedRole",
         Key::SshCertificateType => "user host",
         Key::S3AuthType => "REST-HEADER REST-QUERY-STRING POST",
-        Key::S3SignatureVersion => "AWS4-HMAC-SHA256",
+        Key::S3SignatureVersion => "AWS AWS4-HMAC-SHA256",
         Key::S3Encryption => "AES256 aws:kms aws:kms:dsse",
         Key::S3CustomerAlgorithm => "AES256",
         Key::S3MetadataDirective => "COPY REPLACE",
@@ -128,10 +130,39 @@ pub(super) fn value_forms(key: Key) -> Option<Vec<&'static str>> {
     Some(forms.split(' ').collect())
 }
 
+/// Returns the forms of a condition key's values that only AWS has.
+pub(super) const fn aws_only_forms(key: Key) -> &'static [&'static str] {
+    match key {
+        Key::PrincipalArn => &[
+            "arn:<partition>:iam::<account>:root",
+            "arn:<partition>:sts::<account>:federated-user/<name>",
+        ],
+        Key::PermissionsBoundary | Key::PolicyArn => &["arn:<partition>:iam::aws:policy/<path>"],
+        Key::FederatedProvider => {
+            &["<name>.<name>", "arn:<partition>:iam::<account>:saml-provider/<name>"]
+        }
+        Key::UserId => &["AIDA<name>", "AROA<name>:<name>"],
+        Key::ViaService => &["<name>.amazonaws.<name>"],
+        Key::KeySpec | Key::CustomerMasterKeySpec | Key::DataKeyPairSpec | Key::WrappingKeySpec => {
+            &["SM2"]
+        }
+        Key::SigningAlgorithm => &["SM2DSA"],
+        Key::EncryptionAlgorithm => &["SM2PKE"],
+        Key::WrappingAlgorithm => &["RSAES_PKCS1_V1_5", "SM2PKE"],
+        Key::KeyOrigin => &["AWS_CLOUDHSM", "EXTERNAL_KEY_STORE"],
+        Key::PolicyName => &["AWS_RAM"],
+        Key::PrincipalType => &["Account", "Anonymous", "FederatedUser"],
+        Key::S3Encryption => &["aws:fsx"],
+        _ => &[],
+    }
+}
+
 /// One element of a parsed form: a literal byte or a placeholder.
 #[derive(Clone, Copy)]
 enum FormToken {
     Byte(u8),
+    /// One hexadecimal digit in lower case.
+    HexDigit,
     /// Any number of bytes that satisfy the predicate.
     Run(fn(u8) -> bool),
 }
@@ -144,6 +175,16 @@ fn tokenise_form(form: &str) -> Vec<FormToken> {
     for (position, part) in form.split(['<', '>']).enumerate() {
         if position % 2 == 0 {
             tokens.extend(part.bytes().map(FormToken::Byte));
+            continue;
+        }
+        let digit_groups: &[usize] = match part {
+            "hex" => &[32],
+            "uuid" => &[8, 4, 4, 4, 12],
+            _ => &[],
+        };
+        if !digit_groups.is_empty() {
+            let groups = digit_groups.iter().map(|count| vec![FormToken::HexDigit; *count]);
+            tokens.extend(Vec::from_iter(groups).join(&FormToken::Byte(b'-')));
             continue;
         }
         tokens.push(FormToken::Run(match part {
@@ -189,6 +230,10 @@ pub(super) fn overlaps(form: &str, pattern: &[u8], ignores_case: bool) -> bool {
             match token {
                 FormToken::Byte(own) => {
                     next[position + 1] |= byte == WILDCARD_ONE || spellings.contains(own)
+                }
+                FormToken::HexDigit => {
+                    let is_digit = |byte: &u8| b"0123456789abcdef".contains(byte);
+                    next[position + 1] |= byte == WILDCARD_ONE || spellings.iter().any(is_digit)
                 }
                 FormToken::Run(fits) => {
                     next[position] |= byte == WILDCARD_ONE || spellings.into_iter().any(fits)

@@ -1,49 +1,55 @@
-//! Finds statements that allow more, or deny less, than they appear to.
-//!
-//! Such statements are refused when a policy is written. The parser never refuses them, because
-//! stored documents must keep working.
+//! Finds statements that allow more, or deny less, than they appear to, because of the names of their
+//! actions, condition keys and variables. The module `denial` also looks at the values of a `Deny`.
 
 use std::collections::BTreeSet;
 
-use super::{
-    LintConcern, LintWarning, NeverAppliesReason, RestrictionGap, looks_like_variable, reach,
-    web_identity,
-};
+use super::{NeverAppliesReason, RestrictionGap, looks_like_variable, reach, web_identity};
 use crate::{
     actions::{Action, ActionResourceType, ActionSet},
     condition::{Condition, ExpectedValues},
     document::{Effect, NegatableList, PolicyDocument, PolicyKind, Statement},
-    error::nearest_name,
     glob::{WILDCARD_MANY, WILDCARD_ONE},
     limits,
     principal::PrincipalPattern,
     text::{PolicyPattern, TemplatePart},
 };
 
-/// Returns the reason to refuse `document` as a replacement for `before`: its first new or changed
-/// statement that restricts less than it appears to.
-#[must_use]
-pub fn find_refusal_reason(
+/// Returns how a policy statement allows more, or denies less, than it appears to, if it does.
+/// `owner` is the id of the key whose policy this is, if that is known.
+pub(super) fn find_restriction_gap(
     document: &PolicyDocument,
-    before: Option<&PolicyDocument>,
-) -> Option<LintWarning> {
-    let statements = document.statements.iter().enumerate();
-    statements.filter(|(index, _)| document.is_statement_new(*index, before)).find_map(
-        |(index, statement)| {
-            let concern = LintConcern::WiderThanItReads(find_restriction_gap(document, statement)?);
-            Some(LintWarning { statement: Some(index), concern })
-        },
-    )
+    statement: &Statement,
+    owner: Option<&str>,
+) -> Option<RestrictionGap> {
+    if let Some(gap) = find_gap_in_actions(document, statement) {
+        return Some(gap);
+    }
+    let actions = decided_actions(document, statement);
+    let gap = match statement.effect {
+        // Statements about other AWS services neither allow nor deny anything.
+        _ if statement.actions.is_empty() => None,
+        Effect::Deny if actions.is_empty() => Some(RestrictionGap::NoSay),
+        Effect::Deny => find_gap_in_deny(document, statement, actions),
+        Effect::Allow if actions.is_empty() || is_for_services(statement) => None,
+        Effect::Allow => find_gap_in_allow(document, statement, actions),
+    };
+    let key = owner.filter(|_| document.kind == PolicyKind::Key);
+    gap.or_else(|| denies_only_other_keys(statement, key?).then_some(RestrictionGap::OtherKeys))
 }
 
-/// Finds a new or changed `Deny` in the policy of the key with id `key` whose resources are all
-/// other keys. Such a statement is a reason to refuse the policy.
-#[must_use]
-pub fn find_deny_for_other_keys(
-    document: &PolicyDocument,
-    before: Option<&PolicyDocument>,
-    key: &str,
-) -> Option<LintWarning> {
+/// Returns the actions of a statement about which its kind of document decides.
+pub(super) fn decided_actions(document: &PolicyDocument, statement: &Statement) -> ActionSet {
+    // `strongroom:*` on a key must not pass for a restriction only because it includes the waiver.
+    let is_waiver_meant = crate::waiver::is_spelt_out(&statement.action_patterns)
+        || statement.actions.iter().all(|action| action == crate::WAIVER_ACTION);
+    let decided = |action: &Action| {
+        can_deny(document.kind, *action) && (*action != crate::WAIVER_ACTION || is_waiver_meant)
+    };
+    statement.actions.iter().filter(decided).collect()
+}
+
+/// Whether the statement is a `Deny` whose resources are all other keys than the one with id `key`.
+fn denies_only_other_keys(statement: &Statement, key: &str) -> bool {
     let is_other = |text: &PolicyPattern| {
         let PolicyPattern::Fixed(arn) = text else { return false };
         let id = arn.splitn(6, |byte| *byte == b':').nth(5).and_then(|it| it.strip_prefix(b"key/"));
@@ -51,51 +57,8 @@ pub fn find_deny_for_other_keys(
             id != key.as_bytes() && !id.contains(&WILDCARD_MANY) && !id.contains(&WILDCARD_ONE)
         })
     };
-    let is_ineffective = |(index, statement): &(usize, &Statement)| {
-        let named = statement.resources.as_ref().filter(|resources| !resources.except);
-        statement.effect == Effect::Deny
-            && named.is_some_and(|named| named.list.iter().all(is_other))
-            && document.is_statement_new(*index, before)
-    };
-    let (index, _) = document.statements.iter().enumerate().find(is_ineffective)?;
-    Some(LintWarning {
-        statement: Some(index),
-        concern: LintConcern::WiderThanItReads(RestrictionGap::OtherKeys),
-    })
-}
-
-impl PolicyDocument {
-    /// Whether the statement at `index` is absent from the earlier document `before`.
-    #[must_use]
-    pub fn is_statement_new(&self, index: usize, before: Option<&Self>) -> bool {
-        let statement = self.statements.get(index).zip(before);
-        !statement.is_some_and(|(statement, before)| before.statements.contains(statement))
-    }
-}
-
-/// Returns how a policy statement allows more, or denies less, than it appears to, if it does.
-pub(super) fn find_restriction_gap(
-    document: &PolicyDocument,
-    statement: &Statement,
-) -> Option<RestrictionGap> {
-    if let Some(gap) = find_gap_in_actions(document, statement) {
-        return Some(gap);
-    }
-    // `strongroom:*` on a key must not pass for a restriction only because it includes the waiver.
-    let is_waiver_meant = crate::waiver::is_spelt_out(&statement.action_patterns)
-        || statement.actions.iter().all(|action| action == crate::WAIVER_ACTION);
-    let decided = |action: &Action| {
-        can_deny(document.kind, *action) && (*action != crate::WAIVER_ACTION || is_waiver_meant)
-    };
-    let actions: ActionSet = statement.actions.iter().filter(decided).collect();
-    match statement.effect {
-        // Statements about other AWS services neither allow nor deny anything.
-        _ if statement.actions.is_empty() => None,
-        Effect::Deny if actions.is_empty() => Some(RestrictionGap::NoSay),
-        Effect::Deny => find_gap_in_deny(document, statement, actions),
-        Effect::Allow if actions.is_empty() || is_for_services(statement) => None,
-        Effect::Allow => find_gap_in_allow(document, statement, actions),
-    }
+    let named = statement.resources.as_ref().filter(|resources| !resources.except);
+    statement.effect == Effect::Deny && named.is_some_and(|named| named.list.iter().all(is_other))
 }
 
 /// Whether the statement names only AWS services as principals. No such service calls a cluster, so
@@ -126,8 +89,7 @@ fn find_gap_in_actions(document: &PolicyDocument, statement: &Statement) -> Opti
         let (service, _) = pattern.split_once(':')?;
         match service.to_ascii_lowercase().as_str() {
             "kms" | "strongroom" if ActionSet::matching(pattern).is_empty() => {
-                let nearest = nearest_name(pattern, Action::ALL.iter().map(|action| action.name()));
-                Some(RestrictionGap::Action { action: pattern.to_string(), nearest })
+                Some(RestrictionGap::for_unknown_action(pattern))
             }
             "iam" if document.kind.is_resource_based() => None,
             _ => find_mistyped_action(pattern).map(|it| RestrictionGap::Action {

@@ -1,21 +1,22 @@
 //! Finds values in a policy that match nothing, either because of their format or because no such
 //! thing exists (ADR 0094).
 //!
-//! These findings never cause a refusal, because something that is missing today can be created
-//! tomorrow.
+//! These findings never cause a refusal: something that is missing today can be created tomorrow,
+//! and an `Allow` that matches nothing is harmless. A `Deny` that can't hold is left to the linter.
 
 use super::{
-    avoidable::{AvoidableDenial, find_avoidable_denials},
+    denial,
     forms::{self, overlaps},
+    pattern_for_message,
     probe::{InventoryKind, InventoryProbe},
 };
 use crate::{
     actions::{Action, ActionResourceType},
     condition::{Condition, ExpectedValues},
     document::{Effect, NegatableList, PolicyDocument, Statement},
-    glob::{self, WILDCARD_MANY},
+    glob::WILDCARD_MANY,
     keys::Key,
-    limits::{ADVICE_MAX, NAME_CHARS_SHOWN},
+    limits::ADVICE_MAX,
     operator::{ConditionOperator, StringComparison},
     principal::PrincipalPattern,
     text::PolicyPattern,
@@ -39,10 +40,21 @@ impl ArnScope<'_> {
 
     /// Replaces `<partition>`, `<account>` and `<region>` in a value format of the policy linter
     /// with this cluster's values.
-    fn fill_placeholders(self, form: &str) -> String {
+    pub(super) fn fill_placeholders(self, form: &str) -> String {
         form.replace(Self::UNKNOWN.partition, self.partition)
             .replace(Self::UNKNOWN.account, self.account)
             .replace(Self::UNKNOWN.region, self.region)
+    }
+
+    /// Whether a wildcard pattern can match any value of this form in the cluster.
+    pub(super) fn has_form(self, form: &str, pattern: &[u8]) -> bool {
+        overlaps(&self.fill_placeholders(form), pattern, false)
+    }
+
+    /// Lists forms with the cluster's values, as alternatives in a message.
+    pub(super) fn describe_forms(self, forms: &[&str]) -> String {
+        let forms = Vec::from_iter(forms.iter().map(|form| self.fill_placeholders(form)));
+        format!("{}`{}`", if forms.len() > 1 { "one of " } else { "" }, forms.join("`, `"))
     }
 }
 
@@ -54,8 +66,6 @@ pub struct PolicyValueChecks {
     pub impossible: Vec<String>,
     /// The values to compare with what exists in the cluster.
     pub probes: Vec<InventoryProbe>,
-    /// The `Deny` statements that a caller passes by leaving something out of the request.
-    pub avoidable_denials: Vec<AvoidableDenial>,
 }
 
 /// Checks the format of each resource, principal and condition value in a document, and lists the
@@ -69,6 +79,7 @@ pub fn check_values(document: &PolicyDocument, scope: ArnScope<'_>) -> PolicyVal
             || crate::team::is_standard_team_statement(document, statement)
             || super::is_for_missing_aliases(statement)
             || checks.impossible.len() >= ADVICE_MAX
+            || denial::find_gap(document, statement, scope.into()).is_some()
         {
             continue;
         }
@@ -83,9 +94,7 @@ pub fn check_values(document: &PolicyDocument, scope: ArnScope<'_>) -> PolicyVal
         checker.check_resources();
         statement.conditions.iter().for_each(|condition| checker.check_condition(condition));
         checker.check_whole_statement();
-        checks.avoidable_denials.extend(find_avoidable_denials(document, statement_idx));
     }
-    checks.avoidable_denials.truncate(ADVICE_MAX);
     checks.impossible.truncate(ADVICE_MAX);
     checks
 }
@@ -109,12 +118,6 @@ impl StatementValueChecker<'_> {
     /// Adds a lint message about a value in this policy statement that no request can match.
     fn report_impossible_value(&mut self, text: &str) {
         self.checks.impossible.push(format!("Statement[{}]: {text}", self.statement_idx));
-    }
-
-    /// Whether a wildcard pattern in a policy can match any value of the given format in this
-    /// cluster.
-    fn matches_form(&self, form: &str, pattern: &[u8]) -> bool {
-        overlaps(&self.scope.fill_placeholders(form), pattern, false)
     }
 
     /// Returns whether the pattern matches any of the forms, and reports it if not.
@@ -175,6 +178,7 @@ impl StatementValueChecker<'_> {
             action_patterns,
             resources: None,
             conditions: Box::default(),
+            empty_operator: None,
         }
     }
 
@@ -271,7 +275,7 @@ impl StatementValueChecker<'_> {
     /// objects.
     fn check_resource_types(&mut self, list: &[PolicyPattern]) {
         let names = |form| {
-            list.iter().any(|text| self.matches_form(form, &text.with_variables_as_wildcards()))
+            list.iter().any(|text| self.scope.has_form(form, &text.with_variables_as_wildcards()))
         };
         let has_alias = list.iter().any(|text| {
             arn_resource_part(&text.with_variables_as_wildcards()).starts_with(b"alias/")
@@ -377,6 +381,7 @@ impl StatementValueChecker<'_> {
                 },
                 key: condition.key,
                 name: condition.name.clone(),
+                has_inert_asterisk: condition.has_inert_asterisk,
                 expected: match comparison {
                     Some(comparison) => ExpectedValues::Text(comparison, one),
                     None => ExpectedValues::Arn(one),
@@ -420,17 +425,12 @@ impl StatementValueChecker<'_> {
 }
 
 /// Returns the service part of an ARN pattern in lower case, such as `kms`.
-fn arn_service(arn: &[u8]) -> Vec<u8> {
+pub(super) fn arn_service(arn: &[u8]) -> Vec<u8> {
     arn.split(|byte| *byte == b':').nth(2).unwrap_or_default().to_ascii_lowercase()
 }
 
 /// Returns the part of an ARN pattern after the account. If a wildcard stands for several earlier
 /// parts, this is the last part.
-fn arn_resource_part(arn: &[u8]) -> &[u8] {
+pub(super) fn arn_resource_part(arn: &[u8]) -> &[u8] {
     arn.splitn(6, |byte| *byte == b':').last().unwrap_or_default()
-}
-
-/// Converts a policy's wildcard pattern back to text, shortened for a lint message.
-fn pattern_for_message(pattern: &[u8]) -> String {
-    format!("{:.NAME_CHARS_SHOWN$}", glob::pattern_to_text(pattern))
 }

@@ -1,4 +1,4 @@
-use super::{find_deny_for_other_keys, find_refusal_reason, lint};
+use super::{ArnScope, LintWarning, PolicySite, RefusalRules, lint};
 use crate::{MANAGED, PolicyDocument, PolicyKind, default_key_policy};
 
 /// The advice about a document with these statements, as text.
@@ -203,11 +203,19 @@ fn document(kind: PolicyKind, statements: &str) -> PolicyDocument {
     PolicyDocument::parse(kind, text.as_bytes()).unwrap()
 }
 
+/// Returns why any cluster refuses `document`, which is the policy of the key `owner` if one is given.
+fn refusal(
+    document: &PolicyDocument,
+    before: Option<&PolicyDocument>,
+    owner: Option<&str>,
+) -> Option<LintWarning> {
+    let site = PolicySite { scope: ArnScope::UNKNOWN, owner };
+    super::find_refusal_reason(document, before, site, RefusalRules::All)
+}
+
 /// Why a cluster refuses a new document; empty if it does not.
 fn refused(kind: PolicyKind, statements: &str) -> String {
-    find_refusal_reason(&document(kind, statements), None)
-        .map(|it| it.to_string())
-        .unwrap_or_default()
+    refusal(&document(kind, statements), None, None).map(|it| it.to_string()).unwrap_or_default()
 }
 
 fn conditional(effect: &str, condition: &str) -> String {
@@ -251,7 +259,7 @@ fn other_limits_that_limit_nothing_are_refused() {
         (r#""Deny", "Action": "sts:AsumeRole", "Resource": "*""#, "`sts:AssumeRole` meant"),
         (r#""Deny", "Action": "ksm:Decrypt", "Resource": "*""#, "`kms:Decrypt` meant"),
         (r#""Deny", "Action": "sts:GetCallerIdentity", "Resource": "*""#, "no say"),
-        (r#""Deny", "Action": "kms:Decrypt", "Resource": "arn:aws:kms:*:*:alias/a""#, "resources"),
+        (r#""Deny", "Action": "kms:Decrypt", "Resource": "arn:aws:kms:*:*:alias/a""#, "its key"),
         (r#""Deny", "Action": "strongroom:*", "Resource": "arn:aws:iam::*:user/a""#, ""),
         (r#""Allow", "Action": "kms:Sign", "NotResource": "arn:aws:kms:*:*:alias/a""#, "excepts"),
         (r#""Deny", "Action": "kms:*", "Resource": "arn:aws:kms:*:*:key/${aws:usr}""#, "variable"),
@@ -271,15 +279,15 @@ fn other_limits_that_limit_nothing_are_refused() {
 #[test]
 fn a_statement_is_judged_with_what_other_documents_and_keys_make_of_it() {
     let alone = r#"{"Effect": "Deny", "Action": "iam:CreateAccessKey", "Resource": "*"}"#;
-    assert!(find_refusal_reason(&document(PolicyKind::Managed, alone), None).is_none());
+    assert!(refusal(&document(PolicyKind::Managed, alone), None, None).is_none());
     let of_service = r#"{"Effect": "Allow", "Principal": {"Service": "logs.amazonaws.com"}, "Action": "kms:Encrypt",
         "Resource": "*", "Condition": {"StringEqualsIfExists": {"aws:SourceAccount": "111122223333"}}}"#;
     assert_eq!(refused(PolicyKind::Key, of_service), "");
     let pasted = r#"{"Effect": "Deny", "Principal": "*", "Action": "kms:Sign", "Resource": "arn:aws:kms:*:*:key/a"}"#;
     let pasted = document(PolicyKind::Key, pasted);
-    assert!(find_deny_for_other_keys(&pasted, None, "b").is_some());
-    assert_eq!(find_deny_for_other_keys(&pasted, None, "a"), None);
-    assert_eq!(find_deny_for_other_keys(&pasted, Some(&pasted), "b"), None);
+    assert!(refusal(&pasted, None, Some("b")).is_some());
+    assert_eq!(refusal(&pasted, None, Some("a")), None);
+    assert_eq!(refusal(&pasted, Some(&pasted), Some("b")), None);
 }
 
 #[test]
@@ -288,9 +296,9 @@ fn only_new_and_changed_statements_are_refused() {
     let other = conditional("Deny", r#"{"StringEquals": {"aws:username": "a"}}"#);
     let before = document(PolicyKind::Managed, &idle);
     let with_other = document(PolicyKind::Managed, &format!("{other},\n {idle}"));
-    assert_eq!(find_refusal_reason(&with_other, Some(&before)), None);
+    assert_eq!(refusal(&with_other, Some(&before), None), None);
     let changed = document(PolicyKind::Managed, &idle.replace("\"a\"", "\"b\""));
-    assert!(find_refusal_reason(&changed, Some(&before)).is_some());
+    assert!(refusal(&changed, Some(&before), None).is_some());
 }
 
 #[test]
@@ -326,8 +334,11 @@ fn a_trust_in_a_shared_issuer_must_name_a_customer() {
         }
     }
     let own = trust(&by_name, "StringEquals", "aud", r#""a""#).replace(GITHUB, "keycloak:8443");
-    assert_eq!(refused(PolicyKind::Trust, &own), "");
-    expect(PolicyKind::Trust, &own, &["add a condition on `keycloak:8443:sub`"]);
+    expect(
+        PolicyKind::Trust,
+        &own,
+        &["add a condition on `keycloak:8443:sub`", "admits everybody"],
+    );
 }
 
 /// The notes about a statement that allows or denies everything under this condition.
@@ -336,12 +347,7 @@ fn notes_on(effect: &str, operator: &str, key: &str, value: &str) -> Vec<String>
         "Effect": effect, "Action": "*", "Resource": "*", "Condition": { operator: { key: value } },
     } });
     let document = PolicyDocument::parse(PolicyKind::Managed, text.to_string().as_bytes()).unwrap();
-    let checks = super::check_values(&document, super::ArnScope::UNKNOWN);
-    checks
-        .impossible
-        .into_iter()
-        .chain(checks.avoidable_denials.iter().map(ToString::to_string))
-        .collect()
+    super::check_values(&document, ArnScope::UNKNOWN).impossible
 }
 
 #[test]
@@ -359,21 +365,4 @@ fn an_asterisk_without_wildcards_gets_a_note_for_every_condition_key() {
         }
     }
     assert!(notes_on("Allow", "StringLike", "kms:EncryptionContext:a", "a*").is_empty());
-}
-
-#[test]
-fn a_deny_gets_a_note_if_the_caller_can_leave_its_value_out() {
-    let is_noted = |operator, key| !notes_on("Deny", operator, key, "alias/a").is_empty();
-    assert!(
-        is_noted("StringEquals", "kms:RequestAlias")
-            && is_noted("StringEquals", "id.example:groups")
-    );
-    assert!(
-        !is_noted("StringNotEquals", "kms:RequestAlias")
-            && !is_noted("StringEqualsIfExists", "kms:RequestAlias")
-    );
-    assert!(
-        !is_noted("StringEquals", "id.example:sub")
-            && !is_noted("ForAnyValue:StringEquals", "kms:ResourceAliases")
-    );
 }

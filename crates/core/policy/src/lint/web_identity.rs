@@ -93,8 +93,47 @@ pub(super) fn find_open_trust_gap(
     })
 }
 
+/// Finds an `Allow` that admits every token of a provider: neither it nor a `Deny` compares a claim
+/// that tells the holders apart.
+pub(super) fn find_unnamed_holders(
+    document: &PolicyDocument,
+    statement: &Statement,
+) -> Option<RestrictionGap> {
+    // All of a provider's tokens can have the same values for these.
+    const COMMON_CLAIMS: [&str; 3] = ["aud", "iss", "oaud"];
+    let compares_holder = |statement: &Statement, provider: &str| {
+        let mut claims = statement.claim_keys().filter_map(|key| claim_of(provider, key));
+        claims.any(|claim| !COMMON_CLAIMS.iter().any(|common| common.eq_ignore_ascii_case(claim)))
+    };
+    // A statement with a condition that is never true admits nobody.
+    let is_never_true = |condition: &Condition| {
+        reach::needs_value(condition)
+            && !reach::has_value(statement, statement.actions, condition.key, &condition.name)
+    };
+    if !admits_provider_tokens(document, statement)
+        || statement.conditions.iter().any(is_never_true)
+    {
+        return None;
+    }
+    let is_open = |provider: &&str| {
+        // A token of one provider does not meet a condition that needs the claim of another.
+        let needs_other_provider = statement.conditions.iter().any(|condition| {
+            condition.key == Key::Claim
+                && reach::needs_value(condition)
+                && claim_of(provider, &condition.name).is_none()
+        });
+        let denials = document.statements.iter().filter(|other| other.effect == Effect::Deny);
+        // For a shared issuer, `find_open_trust_gap` knows which claims count.
+        shared_issuer_claims(provider).is_none()
+            && !needs_other_provider
+            && !denials.chain([statement]).any(|one| compares_holder(one, provider))
+    };
+    let provider = statement.providers().find(is_open)?;
+    Some(RestrictionGap::EveryHolder { provider: provider.to_owned() })
+}
+
 /// Warns about a statement that does not restrict the token's subject. This is only a warning,
-/// because the issuer may be private to the cluster's owner.
+/// because another claim may be enough.
 pub(super) fn lint_missing_subject(
     document: &PolicyDocument,
     statement: &Statement,
@@ -118,7 +157,7 @@ fn admits_provider_tokens(document: &PolicyDocument, statement: &Statement) -> b
 }
 
 /// Whether a policy statement's principals include the wildcard `*`.
-fn names_everyone(statement: &Statement) -> bool {
+pub(crate) fn names_everyone(statement: &Statement) -> bool {
     statement.principals.as_ref().is_some_and(|who| who.list.contains(&PrincipalPattern::Everyone))
 }
 

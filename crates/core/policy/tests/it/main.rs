@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod common;
+mod denials;
 mod explain;
 mod hostile;
 mod managed;

@@ -2,9 +2,10 @@
 
 use std::{collections::BTreeMap, fs, path::Path};
 
+use serde_json::Value;
 use strongroom_policy::{
-    Action, ApplicablePolicies, MANAGED, NamedPolicy, PolicyCaller, PolicyDocument, PolicyKind,
-    PolicyRequest, decide, default_key_policy, lint,
+    Action, ApplicablePolicies, ArnScope, MANAGED, NamedPolicy, PolicyCaller, PolicyDocument,
+    PolicyKind, PolicyRequest, RefusalRules, decide, default_key_policy, find_refusal_reason, lint,
 };
 
 use crate::common::Facts;
@@ -79,6 +80,47 @@ fn each_policy_decides_as_the_page_says() {
         }
     }
     assert!(requests >= 30, "{requests}");
+}
+
+/// Adds every JSON policy document in the text files at `path`, with the name of its file.
+fn collect_policies(path: &Path, found: &mut Vec<(String, Value)>) {
+    if path.is_dir() {
+        let entries = fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path());
+        let sources =
+            entries.filter(|path| !path.ends_with("node_modules") && !path.ends_with("target"));
+        return sources.for_each(|path| collect_policies(&path, found));
+    }
+    let text = fs::read_to_string(path).unwrap_or_default();
+    for (start, _) in text.match_indices('{').filter(|_| text.contains("\"Statement\"")) {
+        let json = serde_json::Deserializer::from_str(&text[start..]).into_iter::<Value>().next();
+        let policy = json.and_then(Result::ok).filter(|json| json.get("Statement").is_some());
+        found.extend(policy.map(|policy| (path.display().to_string(), policy)));
+    }
+}
+
+#[test]
+fn every_policy_in_the_manual_and_the_examples_is_accepted() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..");
+    let mut policies = Vec::new();
+    for name in ["README.md", "deploy", "docs", "examples"] {
+        collect_policies(&root.join(name), &mut policies);
+    }
+    assert!(policies.len() >= 13, "{}", policies.len());
+    for (file, policy) in policies {
+        let text = policy.to_string();
+        let kind = match (text.contains("\"Principal\""), text.contains("Resource\"")) {
+            (false, _) => PolicyKind::Managed,
+            (true, false) => PolicyKind::Trust,
+            (true, true) if text.contains("\"s3:") => PolicyKind::Bucket,
+            (true, true) => PolicyKind::Key,
+        };
+        let document = PolicyDocument::parse(kind, text.as_bytes());
+        let document = document.unwrap_or_else(|error| panic!("{file}: {error}"));
+        let account = if text.contains("111122223333") { "111122223333" } else { "000000000000" };
+        let scope = ArnScope { partition: "aws", account, region: "local" };
+        let refusal = find_refusal_reason(&document, None, scope.into(), RefusalRules::All);
+        assert_eq!(refusal, None, "{file}: {text}");
+    }
 }
 
 #[test]

@@ -252,6 +252,7 @@ impl AccessService {
             }
             Ok(Ok(v1::WhoAmIResponse {
                 region: self.core.config.cluster.region.clone(),
+                emulator: self.core.config.is_emulated,
                 team: model::team_of_caller(ctx, by)?.unwrap_or_default(),
                 principal_id: by.principal_id().to_string(),
                 principal_name: by.principal.name.clone(),

@@ -34,6 +34,7 @@ pub(super) fn list_missing_changes(
         applied: LogIndex(0),
         cluster_time: time,
         clocks: strongroom_model::Clocks::of_one_node(time),
+        is_emulated: false,
     };
     let mut reader = JournalReader::unrestricted(&ctx);
     let mut found =

@@ -168,6 +168,7 @@ impl<'a> AttemptContext<'a> {
             keyring_revision: self.secrets.keyring_revision(),
             cluster_time: self.cluster_time,
             clocks: self.core.cluster.time.read().for_decision(self.cluster_time),
+            is_emulated: self.core.config.is_emulated,
         }
     }
 }

@@ -55,6 +55,7 @@ pub fn decide_on<R>(
         keyring_revision: secrets.keyring_revision(),
         cluster_time,
         clocks: core.cluster.time.read().for_decision(cluster_time),
+        is_emulated: core.config.is_emulated,
     })
 }
 

@@ -244,6 +244,27 @@ impl RowSource for RowView<'_> {
         Ok(record.map_err(to_read_error)?.map(|record| (record.revision, record.value)))
     }
 
+    fn recent_journal_rows(&self) -> Result<Vec<RowId>, ReadError> {
+        const PAGE_ROWS: usize = 64;
+        let (state, table) = (self.state.latest(), RowTable::Journal.number());
+        let mut ids: Vec<RowId> = Vec::new();
+        let mut bytes = 0;
+        // The newest entry has the lowest id.
+        while bytes < limits::JOURNAL_SEARCH_BYTES_MAX {
+            let after = ids.last().map(RowId::as_bytes);
+            let page = strongroom_state::rows_page(&state, table, after, PAGE_ROWS);
+            let page = page.map_err(to_read_error)?;
+            for (id, row) in &page {
+                bytes += row.value.len();
+                ids.extend(RowId::from_slice(id).ok());
+            }
+            if page.len() < PAGE_ROWS {
+                break;
+            }
+        }
+        Ok(ids)
+    }
+
     fn material_created_after(&self, index: LogIndex) -> Result<Vec<RowId>, ReadError> {
         let new = new_material::created_after(
             &self.state.latest(),

@@ -38,7 +38,7 @@ export const manageUsers = async ({ token, orders }) => {
   await page.getByLabel("Document").fill('{"Version": "2012-10-17", "Statement": 1}');
   await click(page, "Save and put in force");
   await page.getByRole("alert").waitFor();
-  const Condition = { "ForAnyValue:StringEquals": { "kms:ResourceAliases": "orders" } };
+  const Condition = { "ForAnyValue:StringEquals": { "kms:ResourceAliases": "alias/missing" } };
   await page.getByLabel("Document").fill(JSON.stringify({ Statement: { Effect: "Deny", Action: "kms:*", Resource: "*", Condition } }));
   await click(page, "Check and simulate");
   await sees(page, "this statement matches 0 of");

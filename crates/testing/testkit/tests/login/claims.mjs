@@ -55,8 +55,11 @@ const followAdvice = async (message) => {
 
 const assertDenyAppliesWith = async (marker) => {
   await trust(allowMia, statement("Deny", "groups", "contractors"));
-  // A token with neither groups nor the marker belongs to a person who is in no group.
+  // The holder of a token with neither groups nor the marker may have left out the scope.
   setHabits({ claims: { groups: undefined } });
+  assertContains(await refusal(), NO_ROLE, `"Null": {"${providerName}:groups": "false"}`);
+  assertContains(await mainText(await openConsole()), NO_ROLE, "which the token lacks");
+  setHabits({ claims: { groups: [] } });
   await loginAsMia();
 
   setHabits({ claims: { groups: undefined, ...marker } });
@@ -108,7 +111,10 @@ await runTests({
   ...formTests(
     "Auth0: a claim whose name is a URL",
     (effect) => statement(effect, "https://example.com/roles", "security"),
-    { matching: { "https://example.com/roles": ["security"] } },
+    {
+      matching: { "https://example.com/roles": ["security"] },
+      other: { "https://example.com/roles": [] },
+    },
   ),
   ...formTests("Keycloak: a nested claim", byNestedClaim, {
     matching: KEYCLOAK_CLAIMS,

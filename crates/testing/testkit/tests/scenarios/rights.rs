@@ -5,6 +5,7 @@ mod auditors;
 mod certificate_login;
 mod conditions;
 mod deleted_names;
+mod denials;
 mod effective_access;
 mod explanations;
 mod inventory;
@@ -100,7 +101,13 @@ fn with(mut object: Value, name: &str, value: impl Into<Value>) -> Value {
 
 /// A statement of a trust policy that lets this principal do everything.
 fn trust(kind: &str, principal: &str) -> Value {
-    json!({ "Effect": "Allow", "Action": "sts:*", "Principal": { kind: principal } })
+    let statement =
+        json!({ "Effect": "Allow", "Action": "sts:*", "Principal": { kind: principal } });
+    if kind != "Federated" {
+        return statement;
+    }
+    let provider = principal.rsplit("oidc-provider/").next().unwrap().trim_end_matches('/');
+    with(statement, "Condition", json!({ "StringLike": { format!("{provider}:sub"): "*" } }))
 }
 
 /// A key policy that names the account, with one more statement for everybody.

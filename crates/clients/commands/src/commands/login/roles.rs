@@ -6,6 +6,7 @@ use strongroom_client::proto::{
     AssumableRole, AssumeRoleResponse, AssumeRoleWithWebIdentityRequest,
 };
 use strongroom_oidc::TokenClaims;
+use strongroom_operations::DenialKind;
 
 use super::LoginArgs;
 use crate::{connect::CommandSession, output::printable, sign_in::terminal};
@@ -36,8 +37,11 @@ pub(super) async fn assume_role_with_id_token(
     ensure!(
         !found.roles.is_empty(),
         "{}. --explain shows your claims; for groups, the provider may need --scope groups",
-        review::no_role_trusts(&session_name, &found.request_id)
+        printable(&review::no_role_trusts(&session_name, &found))
     );
+    if wanted.is_none() || args.explain {
+        found.advice.iter().for_each(|advice| eprintln!("note: {}", printable(advice)));
+    }
 
     let name = match wanted {
         Some(name) => name.to_owned(),
@@ -63,7 +67,15 @@ pub(super) async fn assume_role_with_id_token(
             let id =
                 error.request_id().filter(|_| error.kind() == strongroom_client::ErrorKind::Denied);
             let advice = id.map(|id| review::explain_hint(&id.to_string())).unwrap_or_default();
-            bail!("{name} is none of the roles that trust you: {offered}{advice}")
+            let cause = error
+                .metadata()
+                .get(DenialKind::FIELD)
+                .map(|_| format!(", because {}", error.message()));
+            let cause = cause.unwrap_or_default();
+            bail!(
+                "{name} is none of the roles that trust you: {offered}{}{advice}",
+                printable(&cause)
+            )
         }
         begun => Ok((role_name(&name).to_owned(), begun?)),
     }

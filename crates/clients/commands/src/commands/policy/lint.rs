@@ -9,7 +9,7 @@ use anyhow::Context as _;
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 use strongroom_admin_workflows::unmatched::{self, SEARCH_TIME};
-use strongroom_policy::{ArnScope, PolicyDocument, PolicyKind, check_values};
+use strongroom_policy::{ArnScope, PolicyDocument, PolicyKind, check_values, lint_at};
 
 use super::read_document;
 use crate::{
@@ -80,21 +80,25 @@ pub(crate) fn lint_file(
     };
     let document = PolicyDocument::parse(kind, read_document(path)?.as_bytes());
     let document = document.with_context(|| format!("{} is no {name}", path.display()))?;
-    let mut advice: Vec<_> =
-        strongroom_policy::lint(&document).iter().map(ToString::to_string).collect();
+    let lint = |scope: ArnScope<'_>| -> Vec<String> {
+        lint_at(&document, scope.into()).iter().map(ToString::to_string).collect()
+    };
+    let mut advice = lint(ArnScope::UNKNOWN);
 
     let offline = check_values(&document, ArnScope::UNKNOWN);
     let mut notes = offline.impossible;
-    notes.extend(offline.avoidable_denials.iter().map(ToString::to_string));
     let compared = with_session(global, environment, async |session| {
-        tokio::time::timeout(SEARCH_TIME, session.client.who_am_i(<_>::default())).await??;
+        let caller = session.client.who_am_i(<_>::default());
+        let caller = tokio::time::timeout(SEARCH_TIME, caller).await??;
+        advice = lint(unmatched::arn_scope(&caller));
         notes = unmatched::check_document(&session, document.clone()).await;
         if document.providers().next().is_some() {
             for provider in
                 crate::commands::identity_provider::fetch_identity_providers(&session).await?
             {
                 for name in document.ineffective_provider_names(&provider.url) {
-                    if name.is_gap { &mut advice } else { &mut notes }.push(name.to_string());
+                    let is_refused = name.is_gap || name.is_denied_principal;
+                    if is_refused { &mut advice } else { &mut notes }.push(name.to_string());
                 }
             }
         }

@@ -36,7 +36,7 @@ pub(super) async fn list_offered_roles(
     let name = session_name(token);
     let found = assumable_roles(api, token, &name).await?;
     if found.roles.is_empty() {
-        let mut message = no_role_trusts(&name, &found.request_id);
+        let mut message = no_role_trusts(&name, &found);
         if let Some(warning) = strongroom_oidc::TokenClaims::unverified(token).warning() {
             message += &format!(". Note that {warning}");
         }

@@ -84,6 +84,10 @@ impl RowSource for RowOverlay<'_> {
         self.state.material_created_after(index)
     }
 
+    fn recent_journal_rows(&self) -> Result<Vec<RowId>, ReadError> {
+        self.state.recent_journal_rows()
+    }
+
     fn is_abandoned(&self) -> bool {
         self.state.is_abandoned()
     }

@@ -73,7 +73,8 @@ fn decide_policy_creation(
     let (entity, proof) = or_refuse!(reader, event, entity);
     let event = event.parameter("is_new", "true");
     or_refuse!(reader, event, check_new_policy(&mut reader, name, &entity.path, &new.description)?);
-    let advice = or_refuse!(reader, event, new.document.check_for_cluster(reader.ctx, None));
+    let advice = new.document.check_for_cluster(ctx, &name.journal_object(), None)?;
+    let advice = or_refuse!(reader, event, advice);
     let mut request = ChangeRequest::new(operation)
         .with("policy", name.as_str())
         .with("document", &new.document.text);
@@ -165,7 +166,11 @@ pub fn put_policy(
     let mut edit =
         or_refuse!(reader, event, PolicyEdit::begin(&mut reader, caller, access_request, name)?);
     let event = event.parameter("is_new", "false");
-    let advice = parsed_policy.check_for_cluster(reader.ctx, Some(&edit.policy.document));
+    let advice = parsed_policy.check_for_cluster(
+        ctx,
+        &name.journal_object(),
+        Some(&edit.policy.document),
+    )?;
     let advice = or_refuse!(reader, event, advice);
     if parsed_policy.text != edit.policy.text {
         if replaced_version.is_some_and(|version| version != edit.details.default_version) {

@@ -87,8 +87,8 @@ pub fn set_inline_policy(
     let advice = match parsed_policy {
         Some(parsed_policy) => {
             rules.inline.insert(name.clone());
-            parsed_policy
-                .check_for_cluster(reader.ctx, before.as_ref().map(|before| &before.document))
+            let before = before.as_ref().map(|before| &before.document);
+            parsed_policy.check_for_cluster(ctx, &holder.label(), before)?
         }
         None if rules.inline.remove(name) => Ok(Vec::new()),
         None => Err(Refusal::InlinePolicyNotFound),

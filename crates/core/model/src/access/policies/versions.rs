@@ -215,7 +215,11 @@ pub fn create_policy_version(
     let mut reader = DecisionReader::for_caller(ctx, caller);
     let mut edit =
         or_refuse!(reader, event, PolicyEdit::begin(&mut reader, caller, access_request, name)?);
-    let advice = parsed_policy.check_for_cluster(reader.ctx, Some(&edit.policy.document));
+    let advice = parsed_policy.check_for_cluster(
+        ctx,
+        &name.journal_object(),
+        Some(&edit.policy.document),
+    )?;
     let advice = or_refuse!(reader, event, advice);
     if edit.version_to_evict().is_some() {
         return Ok(reader.refuse(event, Refusal::LimitExceeded(QuotaKind::PolicyVersions)));
@@ -251,11 +255,15 @@ pub fn set_default_policy_version(
     let text = version_text(&mut reader, &FoundPolicy::Stored(edit.policy.clone()), number)?;
     let parsed_policy = text.and_then(|text| ParsedPolicy::new(PolicyKind::Managed, text));
     let parsed_policy = or_refuse!(reader, event, parsed_policy);
-    or_refuse!(
-        reader,
-        event,
-        parsed_policy.check_for_cluster(reader.ctx, Some(&edit.policy.document))
-    );
+    // The statements of a stored version are not new. Only the previous release checks them again.
+    if !ctx.cluster.is_migrated() {
+        let before = Some(&edit.policy.document);
+        or_refuse!(
+            reader,
+            event,
+            parsed_policy.check_for_cluster(ctx, &name.journal_object(), before)?
+        );
+    }
     let request = ChangeRequest::new(access_request.operation)
         .with("policy", name.as_str())
         .with("version", number)

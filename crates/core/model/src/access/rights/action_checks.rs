@@ -2,8 +2,10 @@
 
 use std::slice;
 
+use strongroom_operations::DenialKind;
 use strongroom_policy::{
-    Action, Key as Of, PolicyCaller, PolicyDenial, required_actions, trace_statements,
+    Action, Key as Of, PolicyCaller, PolicyDenial, find_decisive_omitted_claims, null_condition,
+    required_actions, trace_statements,
 };
 
 use super::{
@@ -213,12 +215,15 @@ fn find_refusal(
         }
         _ => denial,
     };
-    let message = match requirement {
+    let mut message = match requirement {
         PolicyRequirement::NoDenial => denial.message(&evaluation.request).to_string(),
         PolicyRequirement::Allow => evaluation.denial_message(denial),
     };
-    let (kind, mut cause) =
+    let (mut kind, mut cause) =
         strongroom_policy::explain_denial(&evaluation.request, &evaluation.policies, denial);
+    if let Some(explanation) = explain_missing_claims(evaluation) {
+        (kind, message) = (DenialKind::MissingClaim, explanation);
+    }
     if is_additional {
         let region_suffix =
             access_request.region.map(|region| format!(" in {region}")).unwrap_or_default();
@@ -230,6 +235,23 @@ fn find_refusal(
     let team = team.and_then(|(_, rest)| rest.split('/').next()).map(Box::from);
     let action = Some(request.action);
     Some(Refusal::NotAuthorised { operation, message, cause, kind, action, team })
+}
+
+/// Returns the message for a sign-in that is denied only because its token lacks claims. The role
+/// would admit this caller, so the caller may learn that much of its trust policy.
+fn explain_missing_claims(evaluation: &PolicyEvaluation<'_>) -> Option<String> {
+    let claims = find_decisive_omitted_claims(&evaluation.request, &evaluation.policies);
+    let conditions = Vec::from_iter(claims.iter().map(|claim| null_condition(claim)));
+    (!claims.is_empty()).then(|| {
+        format!(
+            "a `Deny` in the trust policy of {} compares `{}`, which the token lacks: sign in with \
+             the scope that adds it. To admit such tokens, an administrator adds `{}` to the \
+             condition of that `Deny`",
+            evaluation.request.resource,
+            Vec::from_iter(claims.iter().copied()).join("` and `"),
+            conditions.join("` and `"),
+        )
+    })
 }
 
 /// Builds the readable account of how policies decided one action, which a simulation reports.

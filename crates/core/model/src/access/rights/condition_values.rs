@@ -4,6 +4,7 @@
 use std::{cell::RefCell, collections::BTreeMap, ops::ControlFlow};
 
 use strongroom_base::{AuditSequence, UnixMillis};
+use strongroom_crypto::EncapsulationAlgorithm;
 use strongroom_policy::{self as policy, Action, ConditionValue, ConditionValues, PolicyCaller};
 
 use super::{AccessRequest, AccessTarget};
@@ -137,6 +138,21 @@ impl RequestConditionValues<'_, '_, '_> {
             Of::KeyAgreementAlgorithm => {
                 algorithm(|it| matches!(it, KeyAlgorithm::KeyAgreement(_)))?.name().into()
             }
+            // The previous release has no values for these keys.
+            Of::EncapsulationAlgorithm | Of::PolicyName
+                if !cluster.is_migrated() || !self.action.has_condition_key_in_aws(key) =>
+            {
+                return None;
+            }
+            // A simulation names no algorithm.
+            Of::EncapsulationAlgorithm => {
+                algorithm(|one| matches!(one, KeyAlgorithm::Encapsulation(_)))
+                    .unwrap_or(KeyAlgorithm::Encapsulation(EncapsulationAlgorithm::MlKem))
+                    .name()
+                    .into()
+            }
+            // A key has one policy, and a request for any other name is refused before this.
+            Of::PolicyName => "default".into(),
             _ => return None,
         })
     }
@@ -240,6 +256,24 @@ impl ConditionValues for RequestConditionValues<'_, '_, '_> {
             return false;
         };
         identity.withholds(claim)
+    }
+
+    fn is_omitted(&self, claim: &str) -> bool {
+        let is_omitted = match &self.authenticated.login {
+            crate::LoginMethod::WebIdentity(identity) => identity.omits(claim),
+            // Only a simulation signs in without a token. Its claims are the given values.
+            _ if self.action == Action::AssumeRoleWithWebIdentity => {
+                let mut given = self.access_request.details_for(policy::Key::Claim);
+                !given.any(|detail| detail.name.eq_ignore_ascii_case(claim))
+            }
+            _ => false,
+        };
+        is_omitted && self.reader.borrow().ctx.cluster.is_migrated()
+    }
+
+    fn is_held_back(&self, key: policy::Key) -> bool {
+        policy::NEW_CONDITION_KEYS.contains(&key)
+            && crate::migration::holds_condition_keys(self.reader.borrow().ctx)
     }
 
     fn context_len(&self) -> usize {

@@ -39,6 +39,8 @@ pub struct SignInApplicant {
     pub claims: BTreeMap<String, Vec<String>>,
     /// The names of claims that the provider left out of the token.
     pub withheld_claims: Vec<String>,
+    /// The names of claims that the token has without a value.
+    pub empty_claims: Vec<String>,
     /// The name that the session would have.
     pub session: SessionName,
     /// The tags and source identity that the session would have.
@@ -58,6 +60,15 @@ pub struct AssumableRole {
 /// The maximum number of roles for which a refused sign-in records why they could not be assumed.
 const NEAR_MISSES_MAX: usize = 3;
 
+/// Why the likeliest roles refuse a person. Deliberately not `Debug`.
+#[derive(Default)]
+pub struct NearMisses {
+    /// The causes, for the audit log.
+    pub causes: Vec<String>,
+    /// For the person: a message for each role that refuses only because the token lacks a claim.
+    pub missing_claims: Vec<String>,
+}
+
 impl SignInApplicant {
     /// Returns the id that represents this person, for example when requests are counted.
     #[must_use]
@@ -74,6 +85,7 @@ impl SignInApplicant {
             subject: self.subject.clone(),
             claims: self.claims.clone(),
             withheld_claims: self.withheld_claims.clone(),
+            empty_claims: self.empty_claims.clone(),
             role,
         })
     }
@@ -105,7 +117,7 @@ impl SignInApplicant {
         &self,
         ctx: &DecisionContext<'_>,
         row: RowId,
-        near_misses: &mut Vec<String>,
+        near_misses: &mut NearMisses,
     ) -> Result<Option<AssumableRole>, ReadError> {
         let Ok(id) = PrincipalId::from_slice(row.as_bytes()) else { return Ok(None) };
         let role = PrincipalReference::Id(id);
@@ -135,6 +147,12 @@ impl SignInApplicant {
             (&arn, Some(&found)),
         )?;
         if let Err(refusal) = &permitted
+            && refusal.denial_kind() == Some(DenialKind::MissingClaim)
+            && near_misses.missing_claims.len() < NEAR_MISSES_MAX
+        {
+            near_misses.missing_claims.push(refusal.to_string());
+        }
+        if let Err(refusal) = &permitted
             && let Some(cause) = refusal.cause()
             && found.trust.document.providers().any(|provider| provider == self.provider)
         {
@@ -142,11 +160,11 @@ impl SignInApplicant {
             // goes first.
             let is_explicit = matches!(
                 refusal.denial_kind(),
-                Some(DenialKind::ExplicitDeny | DenialKind::BeyondTeam)
+                Some(DenialKind::ExplicitDeny | DenialKind::BeyondTeam | DenialKind::MissingClaim)
             );
-            let position = if is_explicit { 0 } else { near_misses.len() };
-            near_misses.insert(position, format!("role/{}: {cause}", found.role.name));
-            near_misses.truncate(NEAR_MISSES_MAX);
+            let position = if is_explicit { 0 } else { near_misses.causes.len() };
+            near_misses.causes.insert(position, format!("role/{}: {cause}", found.role.name));
+            near_misses.causes.truncate(NEAR_MISSES_MAX);
         }
         Ok(permitted.ok().map(|_| AssumableRole {
             arn,

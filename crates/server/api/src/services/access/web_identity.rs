@@ -27,6 +27,7 @@ use strongroom_oidc::{
     unverified_issuer,
 };
 use strongroom_operations::{DenialKind, Reason};
+use strongroom_server_common::statuses;
 use strongroom_wire::v1;
 use tonic::{Code, Status};
 
@@ -42,6 +43,12 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Returns the error for an identity provider's token that can't be accepted.
 fn invalid_identity_token_error(message: &str) -> Status {
     errors::invalid_message(Reason::InvalidIdentityToken, message)
+}
+
+/// Whether a sign-in was denied only because its token lacks a claim, which the caller may learn.
+fn is_for_missing_claim(status: &Status) -> bool {
+    let metadata = statuses::error_info(status).metadata;
+    metadata.get(DenialKind::FIELD).is_some_and(|kind| kind == DenialKind::MissingClaim.name())
 }
 
 impl AccessService {
@@ -84,6 +91,7 @@ impl AccessService {
         }
         let warning = warning.map(|warning| format!(": {warning}")).unwrap_or_default();
         let session = session.map_err(|status| match status.code() {
+            Code::PermissionDenied if is_for_missing_claim(&status) => status,
             // Return the same error in both cases, so that callers who can't assume a role don't
             // learn whether it exists.
             Code::Unauthenticated | Code::PermissionDenied => {
@@ -219,7 +227,7 @@ async fn authenticate_web_identity(
     let warning = identity.claims.warning();
     let missing_claim =
         settings.required_claims.iter().find(|it| !identity.claims.mentions(it)).cloned();
-    let TokenClaims { flat: mut claims, nested, withheld, .. } = identity.claims;
+    let TokenClaims { flat: mut claims, nested, withheld, empty } = identity.claims;
     let labels = SessionLabels::from_claims(&claims);
     claims.extend(nested);
     let mut applicant = SignInApplicant {
@@ -228,6 +236,7 @@ async fn authenticate_web_identity(
         subject: identity.subject,
         claims,
         withheld_claims: withheld,
+        empty_claims: empty,
         session,
         labels: SessionLabels::default(),
         address: caller.source_address,
@@ -272,7 +281,7 @@ impl IamService {
 
         let node = Arc::clone(core);
         let search = search_slot.spawn(move || {
-            let mut near_misses = Vec::new();
+            let mut near_misses = model::NearMisses::default();
             let page = internal_transactions::decide_on(&node, &secrets, |ctx| {
                 let scan = TablePageScan {
                     table: RowTable::RoleTrusts,
@@ -294,15 +303,18 @@ impl IamService {
 
         let has_seen_all = request.marker.is_empty() && page.resume_after.is_none();
         if page.entries.is_empty() && has_seen_all {
-            let cause = match near_misses.is_empty() {
+            let cause = match near_misses.causes.is_empty() {
                 true => format!("no trust policy names {}", applicant.provider),
-                false => format!("no trust policy admits the token; {}", near_misses.join("; ")),
+                false => {
+                    format!("no trust policy admits the token; {}", near_misses.causes.join("; "))
+                }
             };
             record_refusal(core, &caller, &applicant, &cause).await;
         }
         Ok(v1::ListAssumableRolesResponse {
             request_id: caller.info.request_id.to_string(),
             roles: page.entries,
+            advice: near_misses.missing_claims,
             next_marker: listing.next_marker(core, page.resume_after.as_deref())?,
         })
     }

@@ -75,8 +75,11 @@ impl KeysService {
         .await?;
         // `key_id` is either the id itself or an ARN that ends with it.
         let key = request.key_id.rsplit('/').next().and_then(|id| id.parse().ok());
-        let advice =
-            key.map(|key| policy_advice(&self.core, key, Some(&policy))).unwrap_or_default();
+        let advice = key
+            .map(|key| {
+                policy_advice(&self.core, &self.core.config.cluster.region, key, Some(&policy))
+            })
+            .unwrap_or_default();
         Ok(v1::PutKeyPolicyResponse { unchanged: caller.changed_nothing(), advice })
     }
 
@@ -271,18 +274,19 @@ impl KeysService {
     }
 }
 
-/// Returns advice about a key's new policy. Also logs a warning if the policy restricts less than
-/// it appears to, because AWS's protocol has no field for advice.
+/// Returns advice about the new policy of a key in `region`.
 pub(super) fn policy_advice(
     core: &NodeCore,
+    region: &str,
     key: strongroom_base::KeyId,
     policy: Option<&NewKeyPolicy>,
 ) -> Vec<String> {
-    let Some(policy) = policy else { return Vec::new() };
-    if policy.has_ineffective_restriction(key) {
-        tracing::warn!(%key, "a key policy limits less than it says: see `strongroom policy lint`");
-    }
-    policy.advice(&core.config.cluster.account, key)
+    let Some((policy, cluster)) = policy.zip(core.lifecycle.serving_cluster().ok()) else {
+        return Vec::new();
+    };
+    let mut scope = cluster.arn_scope();
+    scope.region = region;
+    policy.advice(scope, key)
 }
 
 fn parse_grant_id(text: &str) -> Result<GrantId, Status> {

@@ -72,7 +72,12 @@ impl KeysService {
         };
         let wanted_id = validated.fixed_key_id();
         let view = commit_new_key(&self.core, caller, validated).await?;
-        let mut advice = access::policy_advice(&self.core, view.id, policy.as_ref());
+        let mut advice = access::policy_advice(
+            &self.core,
+            &self.core.config.cluster.region,
+            view.id,
+            policy.as_ref(),
+        );
         if let Some(id) = wanted_id.filter(|id| *id != view.id) {
             let problem =
                 format!("the new key gets a random id, because another key has the id {id}");

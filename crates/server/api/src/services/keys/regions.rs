@@ -92,7 +92,7 @@ impl KeysService {
             replica_key_metadata: synced.map_err(|error| error.to_status())?,
             replica_policy: new.policy,
             replica_tags: new.tags,
-            advice: super::access::policy_advice(core, view.id, policy.as_ref()),
+            advice: super::access::policy_advice(core, &region, view.id, policy.as_ref()),
         })
     }
 

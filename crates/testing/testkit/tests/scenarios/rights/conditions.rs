@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 
 use futures::{StreamExt as _, stream};
 use strongroom_policy::{
-    Action, ActionResourceType, Key as ConditionKey, LintConcern, PolicyDocument, PolicyKind,
-    find_refusal_reason, lint, required_actions,
+    Action, ActionResourceType, ArnScope, Key as ConditionKey, LintConcern, PolicyDocument,
+    PolicyKind, RefusalRules, find_refusal_reason, lint, required_actions,
 };
 use strongroom_testkit::GatewayProcess;
 
@@ -51,8 +51,11 @@ async fn a_condition_key_that_never_has_a_value_gets_a_warning_and_a_deny_on_it_
             let advice = lint(&parse(&statement));
             let warns =
                 advice.iter().any(|it| matches!(it.concern, LintConcern::NoValueHere { .. }));
+            let anywhere = ArnScope::UNKNOWN.into();
             assert!(
-                warns && find_refusal_reason(&parse(&denial), None).is_some(),
+                warns
+                    && find_refusal_reason(&parse(&denial), None, anywhere, RefusalRules::All)
+                        .is_some(),
                 "{action} {name}: {advice:?}"
             );
             // A node does the same: once for each key.

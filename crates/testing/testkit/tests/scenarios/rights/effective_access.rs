@@ -248,40 +248,6 @@ async fn a_generated_policy_keeps_conditions_and_denials_and_omits_grants() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_provider_can_require_the_claim_on_which_a_deny_rests() {
-    let site = Site::new("required-claims").await;
-    site.add_provider().await;
-    let claim = format!("{PROVIDER}:groups");
-    let denial = when(
-        with(trust("Federated", PROVIDER), "Effect", "Deny"),
-        "ForAnyValue:StringEquals",
-        &claim,
-        "guests",
-    );
-    site.write("trust.json", document(&json!([trust("Federated", PROVIDER), denial])));
-    site.write("keys.json", site.signer.set().to_string());
-    let note = format!("this `Deny` does not apply without `{claim}`");
-    site.shell().expect_output("role create staff --trust trust.json", 0, &note);
-    site.shell().expect_output("policy lint", 0, &note);
-    site.assume_by_web("staff", json!({})).await.unwrap();
-
-    let put =
-        format!("identity-provider put https://{PROVIDER} --audience strongroom --keys keys.json");
-    site.run_all(&[&format!("{put} --required-claims groups"), &put]);
-    assert!(!site.command("policy lint").1.contains(&note));
-    refused(
-        site.assume_by_web("staff", json!({})).await,
-        "INVALID_IDENTITY_TOKEN",
-        "required claim groups",
-    );
-    refused(site.assume_by_web("staff", json!({ "groups": ["guests"] })).await, DENIED, "");
-    site.assume_by_web("staff", json!({ "groups": [] })).await.unwrap();
-    site.run_all(&[&format!("{put} --required-claims none")]);
-    site.assume_by_web("staff", json!({})).await.unwrap();
-    site.finish().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn fewer_than_two_working_approvers_are_a_risk() {
     let site = Site::new("approvers").await;
     site.aliased_key("orders").await;

@@ -168,10 +168,9 @@ async fn nobody_gains_what_the_list_did_not_name(release: &str) {
     assert_eq!(changed("deny-1 Policies/GetUser"), [true, false]);
     assert_eq!(changed("nested sign-in"), [false, true]);
     assert_eq!(changed("not-nested sign-in"), [true, false]);
-    assert!(
-        !is_listed("allow-2") && !is_listed("deny-1") && !is_listed("not-nested"),
-        "{listed:?}"
-    );
+    assert!(!is_listed("allow-2") && !is_listed("deny-1") && !is_listed("not-slash"), "{listed:?}");
+    // This role refuses tokens without groups from now on.
+    assert!(is_listed("not-groups"), "{listed:?}");
     site.finish().await;
 }
 
@@ -220,8 +219,11 @@ async fn mending_the_documents_ends_the_holds_one_by_one() {
 
     site.shell().expect_output("role delete slash", 0, "");
     site.shell().expect_output("role delete nested", 0, "");
+    site.shell().expect_output("status", 0, "role not-groups");
+    site.shell().expect_output("role delete not-groups", 0, "");
+    site.shell().expect_output("role delete not-nested", 0, "");
     site.cluster.node(2).wait_warning("migration", false).await.unwrap();
-    refused(sign_ins::assume(&site, "ann", "not-nested").await, DENIED, "");
+    refused(sign_ins::assume(&site, "ann", "not-slash").await, DENIED, "");
     site.finish().await;
 }
 

@@ -12,9 +12,10 @@ fn deny_on(resource: impl Into<Value>) -> Value {
     with(deny("*"), "Resource", resource)
 }
 
+/// Returns the notes about the statement as an `Allow`. Such a `Deny` would be refused instead.
 fn impossible(statement: &Value) -> Vec<String> {
-    let document =
-        PolicyDocument::parse(PolicyKind::Managed, document(statement).as_bytes()).unwrap();
+    let text = document(&with(statement.clone(), "Effect", "Allow"));
+    let document = PolicyDocument::parse(PolicyKind::Managed, text.as_bytes()).unwrap();
     check_values(&document, ArnScope::UNKNOWN).impossible
 }
 
@@ -80,14 +81,17 @@ mod extended {
         let by_caller = |name| deny_if("ArnEquals", "aws:PrincipalArn", arn(name));
         let no_key = "this statement matches 0 of 3 keys";
         for (wrong, right, words) in [
-            (by_alias(&["hr/prod/db"]), by_alias(&["alias/hr/prod/db"]), no_key),
+            (by_alias(&["alias/hr/prod/bd"]), by_alias(&["alias/hr/prod/db"]), no_key),
             (
                 by_alias(&["alias/hr/*", "alias/it/*"]),
                 by_alias(&["alias/hr/*"]),
                 "`alias/it/*` matches 0",
             ),
-            (deny_on(key.replace("local", "eu-west-1")), deny_on(&*key), no_key),
-            (deny_on("arn:aws:*:eu-west-1:*:*"), deny_on("arn:aws:*:local:*:*"), no_key),
+            (
+                deny_on([&key, &key.replace("local", "eu-west-1")].map(String::as_str)),
+                deny_on(&*key),
+                "is never",
+            ),
             (
                 deny_on([&key, "arn:aws:kms:*:*:alias/hr/prod/db"]),
                 deny_on("*"),

@@ -8,7 +8,7 @@ use strongroom_client::{
     Code,
     proto::{GetInlinePolicyRequest, GetKeyPolicyRequest, GetPolicyRequest, ListKeysRequest},
 };
-use strongroom_policy::{PolicyDocument, PolicyKind, find_deny_for_other_keys, lint};
+use strongroom_policy::{ArnScope, PolicyDocument, PolicyKind, PolicySite, lint_at};
 
 use super::PolicyLintFindings;
 use crate::{
@@ -24,7 +24,9 @@ const CONCURRENT_REQUESTS: usize = 16;
 const SEARCH_TIME: Duration = Duration::from_mins(5);
 
 /// Collects the findings about a cluster's documents, as lines that each start with their subject.
-struct ClusterPolicyLinter {
+struct ClusterPolicyLinter<'a> {
+    /// The partition, account and region of the cluster.
+    scope: ArnScope<'a>,
     findings: Vec<String>,
     /// The text of the policy that keys get by default, which need not be compared with the
     /// cluster.
@@ -35,13 +37,14 @@ struct ClusterPolicyLinter {
     documents: Vec<(String, PolicyDocument)>,
 }
 
-impl ClusterPolicyLinter {
+impl ClusterPolicyLinter<'_> {
     /// Parses and lints one policy document, and records its findings under `subject`. Returns
-    /// `None` if it can't be parsed.
+    /// `None` if it can't be parsed. `key_id` is given for a key policy.
     fn check_document(
         &mut self,
         subject: &str,
         kind: PolicyKind,
+        key_id: Option<&str>,
         text: &str,
     ) -> Option<PolicyDocument> {
         let document = PolicyDocument::parse(kind, text.as_bytes());
@@ -52,19 +55,14 @@ impl ClusterPolicyLinter {
             .iter()
             .flat_map(|arn| strongroom_policy::lint_conditions_on_name(&document, arn));
         self.findings.extend(reused.map(|advice| format!("{subject}: {advice}")));
-        self.findings.extend(lint(&document).iter().map(|advice| format!("{subject}: {advice}")));
+        let warnings = lint_at(&document, PolicySite { scope: self.scope, owner: key_id });
+        self.findings.extend(warnings.iter().map(|advice| format!("{subject}: {advice}")));
         // Skip the default key policy, which most keys have and which refers to nothing.
         let is_default = kind == PolicyKind::Key && text == self.default_key_policy;
         if !is_default {
             self.documents.push((format!("{subject}: "), document.clone()));
         }
         Some(document)
-    }
-
-    fn check_key_policy(&mut self, subject: &str, key_id: &str, text: &str) {
-        let Some(document) = self.check_document(subject, PolicyKind::Key, text) else { return };
-        let for_other_keys = find_deny_for_other_keys(&document, None, key_id);
-        self.findings.extend(for_other_keys.iter().map(|advice| format!("{subject}: {advice}")));
     }
 }
 
@@ -74,10 +72,11 @@ pub(super) async fn lint_cluster_policies(
 ) -> anyhow::Result<PolicyLintFindings> {
     let CommandSession { client, output, .. } = session;
     let caller = client.who_am_i(<_>::default()).await?;
-    let arn_part = |index| caller.arn.split(':').nth(index).unwrap_or_default();
+    let scope = unmatched::arn_scope(&caller);
     let mut findings = ClusterPolicyLinter {
+        scope,
         documents: Vec::new(),
-        default_key_policy: strongroom_policy::default_key_policy(arn_part(1), arn_part(4)),
+        default_key_policy: strongroom_policy::default_key_policy(scope.partition, scope.account),
         findings: Vec::new(),
         reused_arns: Vec::new(),
     };
@@ -97,6 +96,7 @@ pub(super) async fn lint_cluster_policies(
         findings.check_document(
             &subject,
             PolicyKind::Managed,
+            None,
             &policy.unwrap_or_default().document,
         );
     }
@@ -106,6 +106,7 @@ pub(super) async fn lint_cluster_policies(
         let trust = findings.check_document(
             &format!("trust policy of {name}"),
             PolicyKind::Trust,
+            None,
             &role.trust_policy,
         );
         trusts.extend(trust.map(|trust| (name, trust)));
@@ -148,7 +149,7 @@ async fn ignored_provider_name_notes(
 /// Fetches the policy of every key in the cluster, and adds its findings to the linter.
 async fn lint_key_policies(
     session: &CommandSession,
-    linter: &mut ClusterPolicyLinter,
+    linter: &mut ClusterPolicyLinter<'_>,
 ) -> anyhow::Result<()> {
     let CommandSession { client, output, .. } = session;
     let keys = all_pages(session, "listing keys", ListKeysRequest::default()).await?;
@@ -160,7 +161,14 @@ async fn lint_key_policies(
         while let Some((key_id, response)) = policies.next().await {
             let subject = format!("policy of the key {key_id}");
             match response {
-                Ok(Some(response)) => linter.check_key_policy(&subject, &key_id, &response.policy),
+                Ok(Some(response)) => {
+                    linter.check_document(
+                        &subject,
+                        PolicyKind::Key,
+                        Some(&key_id),
+                        &response.policy,
+                    );
+                }
                 Err(error) if error.code() == Code::NotFound => {}
                 Ok(None) => {
                     linter.findings.push(format!("{subject}: not checked: you may not read it"));
@@ -177,7 +185,7 @@ async fn lint_key_policies(
 async fn lint_inline_policies(
     session: &CommandSession,
     roles: &[strongroom_client::proto::IamRole],
-    linter: &mut ClusterPolicyLinter,
+    linter: &mut ClusterPolicyLinter<'_>,
 ) -> anyhow::Result<()> {
     let mut principals = user::fetch_all_users(session, "", "").await?;
     principals.extend(roles.iter().filter_map(|role| role.principal.clone()));
@@ -198,7 +206,7 @@ async fn lint_inline_policies(
             let subject = format!("inline policy {policy_name} of {holder}");
             let request = GetInlinePolicyRequest { holder: holder.clone(), policy_name };
             let text = session.client.get_inline_policy(request).await?.document;
-            linter.check_document(&subject, PolicyKind::Inline, &text);
+            linter.check_document(&subject, PolicyKind::Inline, None, &text);
         }
     }
     Ok(())

@@ -128,7 +128,12 @@ impl<'a> Trial<'a> {
         for (at, sender) in senders.iter().enumerate() {
             let is_new = |value: &&(String, String)| at == 0 || !senders[0].values.contains(value);
             for value @ (key, _) in sender.values.iter().filter(is_new) {
-                let denial = with(deny(action.name()), "Condition", condition([value]));
+                // Without `Null`, a `Deny` on a value that the caller can leave out is refused.
+                let mut condition = condition([value]);
+                if ConditionKey::parse(key).0 != ConditionKey::BypassPolicyLockoutSafetyCheck {
+                    condition["Null"] = json!({ key: false });
+                }
+                let denial = with(deny(action.name()), "Condition", condition);
                 self.set(sender, vec![allow("*"), allow(action.name()), denial]).await;
                 self.expect(sender, false, &format!("with a Deny on {key}"), &mut findings).await;
                 findings.shown.push((action, ConditionKey::parse(key).0));
@@ -235,6 +240,7 @@ impl<'a> Trial<'a> {
             let members = statement.as_object_mut().unwrap();
             members.remove("Resource");
             members.insert("Principal".to_owned(), json!({ "Federated": PROVIDER }));
+            members.entry("Condition").or_insert(trust("Federated", PROVIDER)["Condition"].take());
             if members.remove("NotAction").is_some() || members["Action"] == "*" {
                 let is_all = members.contains_key("Action");
                 let all = [
