@@ -31,7 +31,7 @@ fn wanted(destination: &str) -> SetBackupSchedule {
     }
 }
 
-fn set(world: &mut World, by: &TokenSecret, destination: &str) -> Result<(), Refusal> {
+pub(crate) fn set(world: &mut World, by: &TokenSecret, destination: &str) -> Result<(), Refusal> {
     world.administer(by, |ctx, by, _| set_backup_schedule(ctx, by, &wanted(destination))).map(drop)
 }
 

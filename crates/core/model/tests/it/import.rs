@@ -1,5 +1,6 @@
 //! Imported key material: what a key accepts, when the material expires, and the effect on uses.
 
+mod deleted;
 mod site;
 
 use strongroom_audit::Operation;

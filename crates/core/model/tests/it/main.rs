@@ -11,6 +11,7 @@ mod audit;
 mod backups;
 mod ceremony;
 mod clocks;
+mod deleted_keys;
 mod deletion;
 mod denials;
 mod grants;

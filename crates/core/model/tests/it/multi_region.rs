@@ -448,3 +448,21 @@ fn with_the_second_person_rule_no_fixed_role_can_speak_for_a_region() {
     east.replicate(key, "west").unwrap();
     assert!(east.send(&mut west, key, true, true).is_err_and(|refusal| refusal.is_denial()));
 }
+
+#[test]
+fn the_record_of_a_deleted_key_counts_the_regions_that_have_it_or_had_it() {
+    let (mut east, mut west, key) = replicated();
+    west.world.delete_whole_key(&west.root, key);
+    assert_eq!(west.world.deletion_of(key, None).unwrap().record.other_regions, 1);
+
+    // A replica that is made again has no record.
+    east.forget(key, "west").unwrap();
+    east.replicate(key, "west").unwrap();
+    east.tell(&mut west, key, true).unwrap_or_else(|refusal| panic!("{refusal}"));
+    assert!(west.world.deletion_of(key, None).is_none());
+
+    // The primary key goes last, when it has no replicas, but their backups may still have it.
+    east.forget(key, "west").unwrap();
+    east.world.delete_whole_key(&east.root, key);
+    assert_eq!(east.world.deletion_of(key, None).unwrap().record.other_regions, 1);
+}

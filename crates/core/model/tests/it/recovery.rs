@@ -18,7 +18,7 @@ fn recovered(world: &World) -> World {
 }
 
 /// Returns the rows of a key, as they come out of a backup of `world`.
-fn parcel(world: &World, key: KeyId) -> KeyParcel {
+pub(crate) fn parcel(world: &World, key: KeyId) -> KeyParcel {
     let mut rows = world.now.all_rows();
     let tables = [RowTable::Keys, RowTable::KeyMaterials, RowTable::KeyVersions];
     rows.retain(|row| tables.contains(&row.table) && row.id.as_bytes().starts_with(key.as_bytes()));
@@ -44,7 +44,7 @@ fn parcel(world: &World, key: KeyId) -> KeyParcel {
 
 impl World {
     /// Restores a key, and returns whether the holders were told that it is exposed.
-    fn restore_parcel(&mut self, parcel: &KeyParcel) -> bool {
+    pub(crate) fn restore_parcel(&mut self, parcel: &KeyParcel) -> bool {
         let restore = restore_key(&self.now.context(), parcel).unwrap().unwrap().unwrap();
         assert_eq!(self.propose(&restore.decision), TransactionVerdict::Admitted);
         restore.description.iter().any(|sentence| sentence.contains("EXPOSED"))

@@ -1,5 +1,6 @@
 //! The copied log brings back what is newer than the last backup.
 
+mod certificates;
 pub(crate) mod damage;
 mod defaults;
 mod destroyed_keys;

@@ -36,7 +36,7 @@ impl Site {
     }
 
     /// `None` without libfaketime.
-    async fn with_clock(name: &str, folder: &TempDir) -> Option<(Self, SkewedClock)> {
+    pub(super) async fn with_clock(name: &str, folder: &TempDir) -> Option<(Self, SkewedClock)> {
         let Some(clock) = SkewedClock::create(folder.path().join("clock")).unwrap() else {
             skip("libfaketime is not installed");
             return None;
