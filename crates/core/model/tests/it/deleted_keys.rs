@@ -58,7 +58,9 @@ impl World {
         decide: impl FnOnce(&DecisionContext<'_>) -> Result<Option<Decision>, ReadError>,
     ) -> bool {
         let decision = decide(&self.now.context()).unwrap();
-        decision.inspect(|made| assert_eq!(self.propose(made), TransactionVerdict::Admitted)).is_some()
+        decision
+            .inspect(|made| assert_eq!(self.propose(made), TransactionVerdict::Admitted))
+            .is_some()
     }
 
     fn schedule_revision(&self) -> Option<Revision> {
@@ -77,7 +79,8 @@ impl World {
     }
 
     fn record_rows(&self) -> [usize; RECORD_TABLES.len()] {
-        RECORD_TABLES.map(|table| rows_page(&self.now.tables, table.number(), None, 99).unwrap().len())
+        RECORD_TABLES
+            .map(|table| rows_page(&self.now.tables, table.number(), None, 99).unwrap().len())
     }
 
     fn name_key(&mut self, root: &TokenSecret, key: KeyId, name: &str) {
@@ -305,7 +308,8 @@ fn a_proof_is_stored_only_for_the_state_that_was_searched_and_a_recovery_trusts_
     let key = world.key(&root);
     world.delete_whole_key(&root, key);
     let proof = |byte| Some(EventProof { entry: vec![byte], path: vec![[byte; 32]] });
-    let early = [FoundProofs { record: world.key_record(key), deletion: proof(1), destruction: None }];
+    let early =
+        [FoundProofs { record: world.key_record(key), deletion: proof(1), destruction: None }];
     assert!(world.record_destruction(world.key_record(key).deletion()));
     assert!(!world.lead(|ctx| store_event_proofs(ctx, &early)));
     let found =

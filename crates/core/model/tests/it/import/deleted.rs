@@ -24,7 +24,11 @@ fn material_that_is_imported_again_has_no_record_even_after_its_key_is_deleted()
     let first = site.deletion_of(1).unwrap().record;
     assert!(first.has_event(Operation::DeleteImportedKeyMaterial, &site.world.newest_leaf()));
     site.delete("").unwrap();
-    assert_eq!(site.deletion_of(1).unwrap().record.deleted_at, first.deleted_at, "nothing was left");
+    assert_eq!(
+        site.deletion_of(1).unwrap().record.deleted_at,
+        first.deleted_at,
+        "nothing was left"
+    );
     assert!(site.world.record_destruction(first.deletion()));
     let leaf = site.world.newest_leaf();
     assert_eq!(leaf.key_version, Some(KeyVersion(1)));

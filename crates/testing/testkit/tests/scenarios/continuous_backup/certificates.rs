@@ -67,10 +67,13 @@ mod extended {
         until("both are deleted", async || is_deleted(&acme) && is_deleted(&other)).await;
 
         site.says(&format!("key show {acme}"), 0, "alias/acme");
-        assert!(!site.says("key list --deleted --filter tag:tenant=acme", 0, &acme).contains(&other));
+        assert!(
+            !site.says("key list --deleted --filter tag:tenant=acme", 0, &acme).contains(&other)
+        );
         site.says("key list --deleted --csv other", 0, "tenant=other");
         site.says("key list --deleted --filter state=Disabled", 1, "deleted keys");
-        let described = site.administrator().call("Keys/DescribeKey", json!({ "key_id": acme })).await;
+        let described =
+            site.administrator().call("Keys/DescribeKey", json!({ "key_id": acme })).await;
         assert_eq!(described.unwrap_err().reason(), "KEY_NOT_FOUND");
         let denials = || site.json("audit list --outcome refused --user acme")["events"].take();
         as_tenant(format!("key show {acme}"), 0, "Deleted");
