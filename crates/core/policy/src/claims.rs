@@ -125,10 +125,10 @@ impl PolicyDocument {
     ) -> BTreeSet<(usize, &str)> {
         let provider = provider_name(issuer);
         let is_optional = |key: &&str| {
-            let present = MANDATORY_CLAIMS.into_iter().chain(required.iter().map(String::as_str));
-            claim_of(provider, key).is_some_and(|claim| {
-                !present.into_iter().any(|one| one.eq_ignore_ascii_case(claim))
-            })
+            let mut present =
+                MANDATORY_CLAIMS.into_iter().chain(required.iter().map(String::as_str));
+            claim_of(provider, key)
+                .is_some_and(|claim| !present.any(|one| one.eq_ignore_ascii_case(claim)))
         };
         let sign_in =
             [Action::AssumeRoleWithWebIdentity, Action::SetSourceIdentity, Action::TagSession];

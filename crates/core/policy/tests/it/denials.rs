@@ -86,6 +86,7 @@ fn a_deny_needs_a_resource_of_this_cluster() {
         (deny("kms:*", [KEY, alias]), ""),
         (deny("kms:*", "arn:aws:kms:*:*:key/mrk-*"), ""),
         (deny("kms:*Alias", alias), ""),
+        (deny("s3:List*", "arn:aws:s3:::data"), ""),
         (deny("kms:UpdatePrimaryRegion", "arn:aws:kms:us-1:111122223333:key/*"), ""),
         (deny("s3:*", ["arn:aws:s3:::data", "arn:aws:s3:::data/*"]), ""),
         (deny("iam:*", ["arn:aws:iam::*:mfa/*", "arn:aws:iam::*:user/${aws:username}"]), ""),

@@ -188,7 +188,8 @@ fn check_for_contradiction(statement: &Statement) -> Result<(), RestrictionGap> 
 
 /// Whether no single value meets all of these conditions on one key.
 fn exclude_each_other(conditions: &[&Condition]) -> bool {
-    let positive = conditions.iter().filter(|one| !one.operator.negated).map(|one| &one.expected);
+    let mut positive =
+        conditions.iter().filter(|one| !one.operator.negated).map(|one| &one.expected);
     match conditions[0].key.value_type() {
         ConditionValueType::Number => {
             is_empty_range(positive.filter_map(|expected| match expected {
@@ -206,7 +207,7 @@ fn exclude_each_other(conditions: &[&Condition]) -> bool {
             let has_variables = |one: &&Condition| {
                 one.texts().iter().any(|text| matches!(text, PolicyPattern::Template(_)))
             };
-            let exact = positive.into_iter().find_map(|expected| match expected {
+            let exact = positive.find_map(|expected| match expected {
                 ExpectedValues::Text(StringComparison::Exact, texts) => Some(texts),
                 _ => None,
             });

@@ -150,11 +150,10 @@ pub(super) fn check(
 
     // `kms:*` on an alias matches `kms:DeleteAlias`, but its author meant the use of the key.
     let missed = actions.without(matched_actions);
-    let misses = |kind: ResourceKind| {
-        missed
-            .iter()
-            .any(|action| action != Action::ReplicateKey && kind.is_target_of(action, policy))
-    };
+    // These come with `s3:List*`, or with forbidding replicas, which are right without the resource.
+    let incidental = [Action::ListMultipartUploadParts, Action::ReplicateKey].into_iter().collect();
+    let missed = missed.without(incidental);
+    let misses = |kind: ResourceKind| missed.iter().any(|action| kind.is_target_of(action, policy));
     let stand_in = [
         (ResourceKind::Key, ResourceKind::Alias),
         (ResourceKind::Key, ResourceKind::OtherKey),
