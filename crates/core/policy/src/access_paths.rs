@@ -88,6 +88,8 @@ struct OpenKeys<'a> {
     caller: PolicyCaller<'a>,
     /// The action, which determines the parameters that a request can have.
     action: Action,
+    /// Whether the resource is a key that takes no encryption context, such as an RSA key.
+    key_lacks_context: bool,
     /// Whether the request names an existing resource, whose aliases, tags and boundary are known.
     is_resource_known: bool,
     changeable: ChangeableValues<'a>,
@@ -279,7 +281,10 @@ impl<'a> OpenKeys<'a> {
         is_resource_known: bool,
         changeable: ChangeableValues<'a>,
     ) -> Self {
-        Self { caller: request.caller, action: request.action, is_resource_known, changeable }
+        let PolicyRequest { caller, action, values, .. } = *request;
+        let key_lacks_context = action.has_encryption_context()
+            && facts::texts_of(values, Key::KeySpec, "").iter().any(|spec| spec != "SYMMETRIC_DEFAULT");
+        Self { caller, action, key_lacks_context, is_resource_known, changeable }
     }
 
     /// Returns a statement without its open conditions, and the keys of those conditions. Returns
@@ -340,6 +345,7 @@ impl<'a> OpenKeys<'a> {
             _ if self.changeable.keys.contains(&key) => true,
             Key::FederatedProvider | Key::SourceIdentity | Key::UserId => is_session,
             Key::PrincipalTag => is_session && self.changeable.session_tags,
+            Key::EncryptionContext | Key::EncryptionContextKeys if self.key_lacks_context => false,
             // A caller can't choose a parameter that the operation lacks, such as the encryption
             // context of `Sign`.
             Key::DataKeyPairSpec

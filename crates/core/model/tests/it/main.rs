@@ -14,6 +14,7 @@ mod clocks;
 mod deleted_keys;
 mod deletion;
 mod denials;
+mod effective_access;
 mod grants;
 mod guards;
 mod import;

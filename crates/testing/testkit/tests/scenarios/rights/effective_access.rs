@@ -1,6 +1,7 @@
 //! The tools that report or change access tell the truth about it.
 
 mod extended;
+mod review;
 
 use super::*;
 

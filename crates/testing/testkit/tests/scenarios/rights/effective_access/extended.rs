@@ -1,19 +1,26 @@
 //! After random changes, every tool agrees with real calls.
 
 mod changes;
+mod operations;
 mod size;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures::future::join_all;
 use strongroom_fuzz::Random;
 
-use self::changes::{ACTIONS, Changes, KEY_ALIASES, ROLES, USERS};
+use self::{
+    changes::{ACTIONS, Changes, KEY_ALIASES, ROLES, USERS},
+    operations::{Probe, TRANSFER_KEY, all_actions},
+};
 use super::{super::*, when};
 
 const SEED: u64 = 2;
 const ROUNDS: usize = 24;
 /// The number of changes that stay in each round, and of those that are undone.
 const CHANGES: usize = 12;
+/// How many actions besides `kms:Encrypt` a round draws its changes from, and makes its calls with.
+const ACTIONS_OF_ROUND: usize = 2;
 
 /// A real request: its user, the role that the user has assumed or an empty text, its key, its action,
 /// and which of several forms it has.
@@ -24,7 +31,11 @@ type Decisions = BTreeMap<Request, String>;
 /// The cluster of the test, with every credential that its users were ever given.
 struct World {
     site: Site,
+    /// The two keys of the file, a third symmetric one, and one of each other kind.
     keys: Vec<String>,
+    probes: Vec<Probe>,
+    /// The actions that the present round is about.
+    actions: Vec<&'static str>,
     credentials: BTreeMap<&'static str, Vec<Caller>>,
     /// How often each part of the test has had something to check.
     checked: BTreeMap<&'static str, usize>,
@@ -45,7 +56,8 @@ impl World {
             KEY_ALIASES[0],
         );
         let file = json!({
-            "keys": { "k0": { "grants": { "own": { "user": "u2", "operations": ["Encrypt"] } } }, "k1": { "tags": {} } },
+            "keys": { "k0": { "grants": { "own": { "user": "u2", "operations": ["Encrypt"] } } }, "k1": { "tags": {} },
+                TRANSFER_KEY: { "policy": operations::transfer_key_policy() } },
             "policies": { "p0": document(&json!([of_tenant, by_tag])), "p1": document(&by_alias) },
             "groups": { "g0": { "policies": ["p1"] } },
             "users": { "u0": { "policies": ["p0"] }, "u1": { "groups": ["g0"] } },
@@ -56,11 +68,21 @@ impl World {
             "role detach application user",
             "user create u2",
             "key create --alias k2",
-            "apply file.json --strict",
+            "apply file.json",
         ]);
         let id = |alias| text(&site.json(&format!("key show {alias}"))["key_metadata"]["key_id"]);
-        let keys = ["k0", "k1", "k2"].map(id).into();
-        let mut world = Self { site, keys, credentials: BTreeMap::new(), checked: BTreeMap::new() };
+        let mut keys = Vec::from(["k0", "k1", "k2"].map(id));
+        keys.extend(operations::create_other_kinds(&site).await);
+        let probes = operations::find_probes(&site, &keys).await;
+        site.run_all(&["apply file.json --check --strict"]);
+        let mut world = Self {
+            site,
+            keys,
+            probes,
+            actions: all_actions(),
+            credentials: BTreeMap::new(),
+            checked: BTreeMap::new(),
+        };
         world.renew_credentials().await;
         world
     }
@@ -103,38 +125,29 @@ impl World {
         into: &mut Decisions,
     ) {
         let aliases = self.site.administer("Keys/ListAliases", json!({})).await["aliases"].take();
-        for key in &self.keys {
-            let is_of_key =
-                |it: &&Value| it["target_key_id"] == **key && it["alias_name"] == KEY_ALIASES[1];
-            let alias =
-                aliases.as_array().into_iter().flatten().find(is_of_key).map(|_| KEY_ALIASES[1]);
-            for (name, tenant) in
-                [key.as_str()].into_iter().chain(alias).flat_map(|it| [(it, "a"), (it, "b")])
-            {
-                let request = json!({ "key_id": name, "encryption_context": { "tenant": tenant } });
-                let requests = [
-                    with(request.clone(), "plaintext", "YQ=="),
-                    with(request, "number_of_bytes", 16),
-                ];
-                for (action, request) in ACTIONS.into_iter().zip(requests) {
-                    let method = action.replace("kms:", "Crypto/");
-                    let reason = caller
-                        .call(&method, request)
-                        .await
-                        .err()
-                        .map(|it| it.reason())
-                        .unwrap_or_default();
-                    if reason.is_empty() || reason.starts_with("KEY_") {
-                        into.insert(
-                            (user, role, key.clone(), action, format!("{name} {tenant}")),
-                            reason,
-                        );
-                    } else {
-                        assert!([DENIED, "DENIAL_LIMIT"].contains(&reason.as_str()), "{reason}");
-                    }
+        let is_compared = |alias: &&Value| alias["alias_name"] == KEY_ALIASES[1];
+        let aliased = aliases.as_array().into_iter().flatten().find(is_compared);
+        let mut requests = Vec::new();
+        for probe in self.probes.iter().filter(|probe| self.actions.contains(&probe.action)) {
+            requests.push((probe, probe.key.as_str()));
+            let has_alias = aliased.is_some_and(|alias| alias["target_key_id"] == probe.key);
+            requests.extend(has_alias.then_some((probe, KEY_ALIASES[1])));
+        }
+        for group in requests.chunks(32) {
+            let results = join_all(group.iter().map(|(probe, name)| probe.send(caller, name))).await;
+            for ((probe, _), (form, reason)) in group.iter().zip(results) {
+                if reason.is_empty() || reason.starts_with("KEY_") {
+                    into.insert((user, role, probe.key.clone(), probe.action, form), reason);
+                } else {
+                    assert!([DENIED, "DENIAL_LIMIT"].contains(&reason.as_str()), "{form}: {reason}");
                 }
             }
         }
+    }
+
+    /// Returns the requests for one action on one key.
+    fn probes_of(&self, key: &str, action: &str) -> impl Iterator<Item = &Probe> {
+        self.probes.iter().filter(move |probe| probe.key == key && probe.action == action)
     }
 
     /// Makes real calls with every credential, and in every role that it can assume.
@@ -176,8 +189,10 @@ impl World {
     async fn check_computed_access(&mut self, real: &Decisions) {
         for user in USERS {
             let paths = self.paths(user).await;
+            let shown = Value::from(paths.clone()).to_string();
+            let (keys, actions) = (self.keys.clone(), self.actions.clone());
             for (key, action) in
-                self.keys.clone().iter().flat_map(|key| ACTIONS.map(|action| (key, action)))
+                keys.iter().flat_map(|key| actions.iter().map(move |action| (key, *action)))
             {
                 let allowed = |role: &str| {
                     real.keys()
@@ -194,10 +209,13 @@ impl World {
                     )
                 };
                 let direct = matching("", "");
-                let context = format!("{user} {action} {key}: {paths:#?}");
+                let context = format!("{user} {action} {key}: {shown}");
                 assert_eq!(!direct.is_empty(), allowed("") > 0, "{context}");
+                if !direct.is_empty() {
+                    self.count(action);
+                }
                 if direct.iter().any(|it| it["conditions"].as_array().is_none_or(Vec::is_empty)) {
-                    assert!(allowed("") >= 2, "{context}");
+                    assert!(allowed("") >= self.probes_of(key, action).count(), "{context}");
                     self.count("paths without conditions");
                     continue;
                 }
@@ -211,7 +229,7 @@ impl World {
                     assert!(needs_tag || allowed(role) > 0, "{role}: {context}");
                     self.checked.entry("roles").and_modify(|it| *it += steps.len()).or_default();
                 }
-                if direct.is_empty() && action == ACTIONS[0] {
+                if direct.is_empty() && action == ACTIONS[0] && self.probes_of(key, action).next().is_some() {
                     let grant = json!({ "key_id": key, "grantee_principal": user, "operations": ["Encrypt"] });
                     let inline = json!({ "holder": user, "policy_name": "step", "document": document(&allow(action)) });
                     for (step, target, method, request) in [
@@ -231,6 +249,34 @@ impl World {
                 }
             }
         }
+    }
+
+    /// Checks every action on every kind of key, under conditions that only some operations can meet.
+    async fn check_every_operation(&mut self) {
+        let uses = || allow(json!(["kms:*crypt*", "kms:Gen*", "kms:Sign", "kms:Verify*", "kms:*capsulate", "kms:Derive*", "ssh:*"]));
+        let tenant = "kms:EncryptionContext:tenant";
+        // The other side of a re-encryption has no context, and must stay open.
+        let on_keys = Value::from_iter(self.keys.iter().map(|key| format!("arn:aws:kms:*:*:key/{key}")));
+        let denial = with(with(uses(), "Effect", "Deny"), "Resource", on_keys);
+        let policy = json!({ "holder": "u2", "policy_name": "every" });
+        for statements in [
+            uses(),
+            when(uses(), "StringEquals", tenant, "a"),
+            when(uses(), "StringEquals", "kms:SigningAlgorithm", "ECDSA_SHA_256"),
+            when(uses(), "StringEquals", "kms:MacAlgorithm", "HMAC_SHA_256"),
+            when(uses(), "StringEquals", "kms:KeyAgreementAlgorithm", "ECDH"),
+            when(uses(), "StringEquals", "kms:EncapsulationAlgorithm", "ML_KEM"),
+            when(uses(), "StringEquals", "kms:DataKeyPairSpec", "ECC_NIST_P256"),
+            when(uses(), "StringEquals", "kms:KeyUsage", "SIGN_VERIFY"),
+            when(uses(), "StringEquals", "ssh:Principal", "deploy"),
+            json!([uses(), when(denial, "StringNotEquals", tenant, "a")]),
+        ] {
+            let request = with(policy.clone(), "document", document(&statements));
+            self.site.administer("Iam/PutInlinePolicy", request).await;
+            let real = self.decisions().await;
+            self.check_computed_access(&real).await;
+        }
+        self.site.administer("Iam/DeleteInlinePolicy", policy).await;
     }
 
     /// Checks a state in which users can give themselves access, which random changes rarely reach.
@@ -279,7 +325,7 @@ impl World {
         for (user, role, key, action, form) in self.decisions().await.into_keys() {
             let is_new =
                 !at_first.keys().any(|it| (it.0, it.1, &it.2, it.3) == (user, role, &key, action));
-            if is_new && (user != "u2" || key != self.keys[2]) {
+            if is_new && (user != "u2" || self.keys[..2].contains(&key)) {
                 let is_named = |it: &Value| {
                     (it["principal"] == user || it["principal"] == format!("role/{role}"))
                         && it["key_ids"].as_array().unwrap().contains(&key.as_str().into())
@@ -379,8 +425,13 @@ async fn after_random_changes_every_tool_agrees_with_real_calls() {
     let seed = std::env::var("ACCESS_SEED").map_or(SEED, |seed| seed.parse().unwrap());
     let (mut world, mut changes) = (World::new().await, Changes::new(Random::new(seed)));
     let at_first = world.decisions().await;
+    world.check_every_operation().await;
+    world.actions = ACTIONS.into();
     world.check_steps().await;
+    let others = Vec::from_iter(all_actions().into_iter().filter(|action| *action != ACTIONS[0]));
+    let mut others = others.into_iter().cycle();
     for round in 0..ROUNDS {
+        world.actions = others.by_ref().take(ACTIONS_OF_ROUND).chain([ACTIONS[0]]).collect();
         let root = world.site.root.clone();
         changes.make(&mut world, &root, CHANGES).await;
         let real = world.decisions().await;
@@ -397,8 +448,8 @@ async fn after_random_changes_every_tool_agrees_with_real_calls() {
         "drift",
         "generated policies",
         "undos that restored everything",
-    ] {
-        assert!(seed != SEED || world.checked.get(part) > Some(&2), "{part}: {:?}", world.checked);
+    ].into_iter().chain(all_actions()) {
+        assert!(seed != SEED || world.checked.get(part) > Some(if part.contains(':') { &0 } else { &2 }), "{part}: {:?}", world.checked);
     }
     world.site.finish().await;
 }

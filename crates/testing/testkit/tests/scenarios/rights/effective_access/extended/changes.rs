@@ -7,6 +7,7 @@ use super::{super::super::*, World, when};
 
 pub(super) const USERS: [&str; 3] = ["u0", "u1", "u2"];
 pub(super) const ROLES: [&str; 2] = ["r0", "r1"];
+/// The actions of the file's policies.
 pub(super) const ACTIONS: [&str; 2] = ["kms:Encrypt", "kms:GenerateDataKeyWithoutPlaintext"];
 /// Policies compare the first with the aliases of a key, and the second with that of a request.
 pub(super) const KEY_ALIASES: [&str; 2] = ["alias/a0", "alias/a1"];
@@ -41,8 +42,13 @@ impl Changes {
     pub(super) async fn make(&mut self, world: &mut World, caller: &Caller, mut count: usize) {
         while count > 0 {
             let operation = *self.random.pick(Op::ALL);
-            let (user, key) = (*self.random.pick(&USERS), self.random.pick(&world.keys).clone());
-            let Some((request, call)) = self.request(operation, user, &key).zip(operation.call())
+            let (user, action) = (*self.random.pick(&USERS), *self.random.pick(&world.actions));
+            // The key is mostly one that can serve the action.
+            let is_any_key = self.random.one_in(8);
+            let fits = |key: &&String| is_any_key || world.probes_of(key, action).next().is_some();
+            let key = (*self.random.pick(&Vec::from_iter(world.keys.iter().filter(fits)))).clone();
+            let Some((request, call)) =
+                self.request(operation, user, &key, action).zip(operation.call())
             else {
                 continue;
             };
@@ -67,10 +73,9 @@ impl Changes {
     }
 
     /// Returns a statement of an identity-based policy.
-    fn statement(&mut self, key: &str) -> Value {
-        let action = *self.random.pick(&ACTIONS);
+    fn statement(&mut self, key: &str, action: &str) -> Value {
         let on_key = |statement| with(statement, "Resource", format!("arn:aws:kms:*:*:key/{key}"));
-        match self.random.below(12) {
+        match self.random.below(13) {
             0 => on_key(deny(action)),
             1 => when(deny(action), "StringEquals", "kms:EncryptionContext:tenant", "b"),
             2 => when(on_key(deny(action)), "StringNotEquals", "aws:PrincipalTag/t", "x"),
@@ -86,14 +91,15 @@ impl Changes {
             7 => on_key(allow("kms:CreateGrant")),
             8 => allow("sts:AssumeRole"),
             9 => with(allow("iam:PutUserPolicy"), "Resource", arn("user/${aws:username}")),
+            10 => when(on_key(deny(action)), "StringNotEquals", "kms:EncryptionContext:tenant", "a"),
             _ => on_key(allow(action)),
         }
     }
 
     /// Returns a request of an operation, or `None` if it has no bearing on the test's calls.
     #[expect(clippy::too_many_lines, reason = "one match over the table of operations")]
-    fn request(&mut self, operation: Op, user: &str, key: &str) -> Option<Value> {
-        let document = document(&json!([self.statement(key), self.statement(key)]));
+    fn request(&mut self, operation: Op, user: &str, key: &str, action: &str) -> Option<Value> {
+        let document = document(&json!([self.statement(key, action), self.statement(key, action)]));
         let random = &mut self.random;
         let (role, group) = (*random.pick(&ROLES), *random.pick(&["g0", "g1"]));
         let policy = *random.pick(&["p0", "p1", "p2", "p3"]);
@@ -103,10 +109,9 @@ impl Changes {
         let tags = json!([{ "tag_key": "t", "tag_value": random.pick(&["x", "y"]) }]);
         let principal_arn =
             arn(&if principal == user { format!("user/{user}") } else { principal.clone() });
-        let trust_policy = super::document(&trust(
-            "AWS",
-            random.pick(&[ACCOUNT.to_owned(), arn(&format!("user/{user}"))]).as_str(),
-        ));
+        let trusted = random.pick(&[ACCOUNT.to_owned(), arn(&format!("user/{user}"))]).clone();
+        let trusted_for = *random.pick(&["sts:*", "sts:AssumeRole"]);
+        let trust_policy = super::document(&with(trust("AWS", &trusted), "Action", trusted_for));
         Some(match operation {
             Op::EnableKey | Op::DisableKey | Op::CancelKeyDeletion => json!({ "key_id": key }),
             Op::ScheduleKeyDeletion if random.one_in(3) => json!({ "key_id": key }),
@@ -132,7 +137,7 @@ impl Changes {
                     json!({ "AWS": ACCOUNT }),
                 );
                 let named =
-                    random.pick(&[allow(ACTIONS[0]), allow(ACTIONS[1]), deny(ACTIONS[0])]).clone();
+                    random.pick(&[allow(action), allow(action), deny(action)]).clone();
                 let statements =
                     json!([account, with(named, "Principal", json!({ "AWS": principal_arn }))]);
                 json!({ "key_id": key, "policy": super::document(&statements) })
@@ -141,7 +146,7 @@ impl Changes {
                 let constraints = random
                     .pick(&[json!({}), json!({ "encryption_context_subset": { "tenant": "a" } })])
                     .clone();
-                let operation = &random.pick(&ACTIONS)["kms:".len()..];
+                let operation = action.strip_prefix("kms:")?;
                 json!({ "key_id": key, "grantee_principal": principal, "operations": [operation], "constraints": constraints })
             }
             Op::RevokeGrant | Op::RetireGrant => random.pick(&self.grants).clone(),
