@@ -283,7 +283,9 @@ impl<'a> OpenKeys<'a> {
     ) -> Self {
         let PolicyRequest { caller, action, values, .. } = *request;
         let key_lacks_context = action.has_encryption_context()
-            && facts::texts_of(values, Key::KeySpec, "").iter().any(|spec| spec != "SYMMETRIC_DEFAULT");
+            && facts::texts_of(values, Key::KeySpec, "")
+                .iter()
+                .any(|spec| spec != "SYMMETRIC_DEFAULT");
         Self { caller, action, key_lacks_context, is_resource_known, changeable }
     }
 

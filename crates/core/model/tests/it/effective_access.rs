@@ -98,27 +98,36 @@ impl Cluster {
         let name = holder.replace('/', "-");
         self.put_policy(&name, statements)?;
         let holder = PolicyHolder::parse("holder", holder)?;
-        self.world
-            .administer(&self.root, |ctx, by, _| attach_policy(ctx, by, &policy(&name), &holder, true))
+        self.world.administer(&self.root, |ctx, by, _| {
+            attach_policy(ctx, by, &policy(&name), &holder, true)
+        })
     }
 
     fn add_alias(&mut self, name: &str, key: KeyId) -> Result<(), Refusal> {
-        self.world.administer(&self.root, |ctx, by, _| create_alias(ctx, by, &alias(name), &key_ref(key)))
+        self.world
+            .administer(&self.root, |ctx, by, _| create_alias(ctx, by, &alias(name), &key_ref(key)))
     }
 
     /// Sets a key policy that names the account, and has this statement.
     fn set_key_policy(&mut self, key: KeyId, statement: &Value) -> Result<(), Refusal> {
         let account = with(allow("kms:*", "*"), "Principal", json!({ "AWS": ACCOUNT }));
         let policy = NewKeyPolicy::new(document(&json!([account, statement])), false)?;
-        self.world.administer(&self.root, |ctx, by, _| put_key_policy(ctx, by, &key_ref(key), &policy))
+        self.world
+            .administer(&self.root, |ctx, by, _| put_key_policy(ctx, by, &key_ref(key), &policy))
     }
 
     fn grant(&mut self, key: KeyId, grantee: &str) -> Result<(), Refusal> {
         let operations = ["Encrypt".to_owned()].into();
-        let request =
-            CreateGrant::new(key_ref(key), String::new(), grantee.into(), "root".into(), operations)?;
-        let created =
-            self.world.administer(&self.root, |ctx, by, entropy| create_grant(ctx, by, &request, entropy));
+        let request = CreateGrant::new(
+            key_ref(key),
+            String::new(),
+            grantee.into(),
+            "root".into(),
+            operations,
+        )?;
+        let created = self
+            .world
+            .administer(&self.root, |ctx, by, entropy| create_grant(ctx, by, &request, entropy));
         created.map(drop)
     }
 
@@ -197,13 +206,14 @@ fn a_condition_on_a_parameter_that_the_operation_lacks_is_not_open() {
     const RSA_2048: u32 = 2;
     const ECC_NIST_P256: u32 = 5;
     let mut cluster = Cluster::new();
-    let [symmetric, rsa, signing] = [(0, 0), (RSA_2048, 1), (ECC_NIST_P256, 2)].map(|(spec, usage)| {
-        let request = CreateKey::new(String::new(), spec, usage, String::new()).unwrap();
-        let created = cluster
-            .world
-            .administer(&cluster.root, |ctx, by, entropy| create_key(ctx, by, &request, entropy));
-        created.unwrap().id
-    });
+    let [symmetric, rsa, signing] =
+        [(0, 0), (RSA_2048, 1), (ECC_NIST_P256, 2)].map(|(spec, usage)| {
+            let request = CreateKey::new(String::new(), spec, usage, String::new()).unwrap();
+            let created = cluster.world.administer(&cluster.root, |ctx, by, entropy| {
+                create_key(ctx, by, &request, entropy)
+            });
+            created.unwrap().id
+        });
     let uses = allow(json!(["kms:Encrypt", "kms:Sign", "kms:DisableKey"]), "*");
     let tenant = "kms:EncryptionContext:tenant";
     let denial = when(with(uses.clone(), "Effect", "Deny"), "StringNotEquals", tenant, "a");
@@ -222,9 +232,15 @@ fn the_tags_of_a_role_are_open_only_if_its_sessions_can_bring_their_own() {
     let mut cluster = Cluster::new();
     let [own, other] =
         ["shop", "bank"].map(|app| cluster.world.key_with(&cluster.root, &[("app", app)]));
-    let by_tag =
-        when(allow("kms:Decrypt", "*"), "StringEquals", "aws:ResourceTag/app", "${aws:PrincipalTag/app}");
-    for (name, trusted_for, reaches_other) in [("plain", "sts:AssumeRole", false), ("tagged", "sts:*", true)] {
+    let by_tag = when(
+        allow("kms:Decrypt", "*"),
+        "StringEquals",
+        "aws:ResourceTag/app",
+        "${aws:PrincipalTag/app}",
+    );
+    for (name, trusted_for, reaches_other) in
+        [("plain", "sts:AssumeRole", false), ("tagged", "sts:*", true)]
+    {
         let role = format!("role/{name}");
         cluster.add_role(name, &trusting(ACCOUNT, trusted_for), &[("app", "shop")]);
         cluster.give(&role, &by_tag).unwrap();
@@ -252,7 +268,8 @@ fn the_note_about_hidden_keys_does_not_tell_which_tags_they_have() {
     cluster.give("reviewer", &allow("strongroom:SimulatePrincipalPolicy", "*")).unwrap();
     cluster.add_user("probe", "", &[]);
     for guess in ["secret", "wrong"] {
-        let statement = when(allow("kms:Decrypt", "*"), "StringEquals", "aws:ResourceTag/app", guess);
+        let statement =
+            when(allow("kms:Decrypt", "*"), "StringEquals", "aws:ResourceTag/app", guess);
         cluster.give("probe", &statement).unwrap();
         let mut query = AccessQuery::new(&[], &["probe".to_owned()], &[]).unwrap();
         query.all_keys = true;

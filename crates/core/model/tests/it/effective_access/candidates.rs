@@ -30,7 +30,8 @@ struct Trial {
 
 impl Trial {
     fn new(seed: u64) -> Self {
-        let mut trial = Self { cluster: Cluster::new(), keys: Vec::new(), random: Random::new(seed) };
+        let mut trial =
+            Self { cluster: Cluster::new(), keys: Vec::new(), random: Random::new(seed) };
         for (name, path) in USERS.into_iter().zip(["", "/staff/", "/staff/deep/"]) {
             let tag = trial.tag();
             trial.cluster.add_user(name, path, &[tag]);
@@ -42,7 +43,10 @@ impl Trial {
         let Cluster { world, root } = &mut trial.cluster;
         for name in GROUPS {
             let (name, options) = (GroupName::new("name", name).unwrap(), EntityOptions::default());
-            world.administer(root, |ctx, by, _| create_group(ctx, by, &name, &options)).map(drop).unwrap();
+            world
+                .administer(root, |ctx, by, _| create_group(ctx, by, &name, &options))
+                .map(drop)
+                .unwrap();
         }
         if seed.is_multiple_of(8) {
             world.token(root, "fixed", Role::User, 0);
@@ -98,8 +102,15 @@ impl Trial {
             5 => "arn:aws:kms:*:*:alias/${aws:PrincipalTag/app}*".to_owned(),
             6 | 7 => {
                 let name = self.pick(&[
-                    "user/ann", "user/*/anna", "user/staff/*", "user/${aws:username}", "user/a?n",
-                    "user/*${aws:PrincipalTag/app}", "role/night", "role/night*", "group/ops",
+                    "user/ann",
+                    "user/*/anna",
+                    "user/staff/*",
+                    "user/${aws:username}",
+                    "user/a?n",
+                    "user/*${aws:PrincipalTag/app}",
+                    "role/night",
+                    "role/night*",
+                    "group/ops",
                 ]);
                 format!("arn:aws:iam::{}:{name}", self.pick(&["*", ACCOUNT]))
             }
@@ -109,17 +120,33 @@ impl Trial {
 
     fn add_condition(&mut self, statement: Value) -> Value {
         let mut key = self.pick(&[
-            "aws:ResourceTag/app", "aws:ResourceTag/app", "aws:ResourceTag/ENV", "iam:ResourceTag/app",
-            "kms:ResourceAliases", "kms:RequestAlias", "aws:PrincipalTag/app", "aws:username",
-            "aws:PrincipalArn", "kms:EncryptionContext:app",
+            "aws:ResourceTag/app",
+            "aws:ResourceTag/app",
+            "aws:ResourceTag/ENV",
+            "iam:ResourceTag/app",
+            "kms:ResourceAliases",
+            "kms:RequestAlias",
+            "aws:PrincipalTag/app",
+            "aws:username",
+            "aws:PrincipalArn",
+            "kms:EncryptionContext:app",
         ]);
         let value = match key {
             "aws:PrincipalArn" => self.caller(),
             _ => {
                 let prefix = if key.contains("Alias") { "alias/" } else { "" };
                 let rest = self.pick(&[
-                    "ann", "ann", "Ann", "bob", "ann*", "*a", "an?", "${aws:username}",
-                    "${aws:PrincipalTag/app}", "${aws:PrincipalTag/env, 'bob'}", "${aws:ResourceTag/app}",
+                    "ann",
+                    "ann",
+                    "Ann",
+                    "bob",
+                    "ann*",
+                    "*a",
+                    "an?",
+                    "${aws:username}",
+                    "${aws:PrincipalTag/app}",
+                    "${aws:PrincipalTag/env, 'bob'}",
+                    "${aws:ResourceTag/app}",
                     "${kms:EncryptionContext:app}",
                 ]);
                 format!("{prefix}{rest}")
@@ -129,8 +156,13 @@ impl Trial {
             "{}{}{}",
             self.pick(&["", "", "", "ForAnyValue:", "ForAllValues:"]),
             self.pick(&[
-                "StringEquals", "StringEquals", "StringLike", "StringLike", "StringEqualsIgnoreCase",
-                "StringNotEquals", "StringNotLike",
+                "StringEquals",
+                "StringEquals",
+                "StringLike",
+                "StringLike",
+                "StringEqualsIgnoreCase",
+                "StringNotEquals",
+                "StringNotLike",
             ]),
             self.pick(&["", "", "", "", "IfExists"]),
         );
@@ -144,14 +176,28 @@ impl Trial {
 
     fn statement(&mut self) -> Value {
         let action = self.pick(&[
-            "kms:Encrypt", "kms:Encrypt", "kms:Encrypt", "kms:Decrypt", "kms:Decrypt", "kms:DisableKey",
-            "kms:TagResource", "kms:*Alias", "kms:CreateGrant", "kms:PutKeyPolicy", "sts:AssumeRole",
-            "iam:CreateAccessKey", "iam:AddUserToGroup", "iam:TagUser", "iam:Detach*", "iam:*Boundary",
+            "kms:Encrypt",
+            "kms:Encrypt",
+            "kms:Encrypt",
+            "kms:Decrypt",
+            "kms:Decrypt",
+            "kms:DisableKey",
+            "kms:TagResource",
+            "kms:*Alias",
+            "kms:CreateGrant",
+            "kms:PutKeyPolicy",
+            "sts:AssumeRole",
+            "iam:CreateAccessKey",
+            "iam:AddUserToGroup",
+            "iam:TagUser",
+            "iam:Detach*",
+            "iam:*Boundary",
             "strongroom:ManageKeysWithoutApproval",
         ]);
         let is_denial = self.random.one_in(5);
         let action = if is_denial && !self.random.one_in(3) { "*" } else { action };
-        let mut statement = json!({ "Effect": if is_denial { "Deny" } else { "Allow" }, "Action": action });
+        let mut statement =
+            json!({ "Effect": if is_denial { "Deny" } else { "Allow" }, "Action": action });
         let element = if self.random.one_in(8) { "NotResource" } else { "Resource" };
         statement[element] = (0..=self.random.below(2)).map(|_| self.resource()).collect();
         for _ in 0..*self.random.pick(&[0, 1, 1, 1, 2]) {
@@ -196,13 +242,21 @@ impl Trial {
             }
             7 => {
                 let group = GroupName::new("name", group)?;
-                world.administer(root, |ctx, by, _| change_membership(ctx, by, &group, &user(&principal), true))
+                world.administer(root, |ctx, by, _| {
+                    change_membership(ctx, by, &group, &user(&principal), true)
+                })
             }
             8 => cluster.give(&format!("group/{group}"), &statements),
             9 if self.random.one_in(2) => {
                 cluster.put_policy("limit", &statements)?;
                 cluster.world.administer(&cluster.root, |ctx, by, _| {
-                    set_permissions_boundary(ctx, by, &user(&principal), Some(&policy("limit")), false)
+                    set_permissions_boundary(
+                        ctx,
+                        by,
+                        &user(&principal),
+                        Some(&policy("limit")),
+                        false,
+                    )
                 })
             }
             _ => cluster.give(&principal, &statements),
@@ -220,7 +274,8 @@ impl Trial {
         let keys = self.keys.iter().take(*self.random.pick(&[0, 1, KEYS]));
         let keys = Vec::from_iter(keys.map(ToString::to_string));
         let holders = [self.principal(), format!("group/{}", self.pick(&GROUPS))];
-        let covered_by = Vec::from_iter(self.random.one_in(2).then(|| document(&self.statements())));
+        let covered_by =
+            Vec::from_iter(self.random.one_in(2).then(|| document(&self.statements())));
         let mut query = AccessQuery::new(&keys, &holders, &covered_by).unwrap();
         query.all_keys = !self.random.one_in(3);
         query.all_principals = self.random.one_in(2);
@@ -258,7 +313,8 @@ fn review_earlier(
 ) -> Vec<ReviewedPrincipal> {
     let query = AccessQuery::everything();
     let (earlier_ctx, present_ctx) = (earlier.context(), present.context());
-    let (list_earlier, list_present) = (|table| Ok(earlier.list(table)), |table| Ok(present.list(table)));
+    let (list_earlier, list_present) =
+        (|table| Ok(earlier.list(table)), |table| Ok(present.list(table)));
     let mut now = AccessReview::unrestricted(&present_ctx, &query, &list_present).unwrap();
     assert!(now.use_index(index, &|| false).unwrap());
     let mut before = AccessReview::unrestricted(&earlier_ctx, &query, &list_earlier).unwrap();
@@ -269,7 +325,9 @@ fn review_earlier(
         while last_key.is_some() {
             let (part, next) = before.examine(row, last_key, |_| true).unwrap();
             match (&mut whole, part) {
-                (Some(whole), part) => whole.paths.extend(part.into_iter().flat_map(|part| part.paths)),
+                (Some(whole), part) => {
+                    whole.paths.extend(part.into_iter().flat_map(|part| part.paths))
+                }
                 (None, part) => whole = part,
             }
             last_key = next;
@@ -304,7 +362,8 @@ fn the_review_with_candidates_equals_the_full_one() {
             let full = review(&AccessQuery::everything(), &without, &mut full_rows);
             let fast = review(&AccessQuery::everything(), &kept, &mut fast_rows);
             assert_eq!(lines(&fast), lines(&full), "seed {seed}");
-            let named = [&Arc::default(), &without].map(|index| lines(&review(&query, index, &mut 0)));
+            let named =
+                [&Arc::default(), &without].map(|index| lines(&review(&query, index, &mut 0)));
             assert_eq!(named[0], named[1], "seed {seed}, with names");
             if let Some((old, expected)) = &earlier {
                 let found = review_earlier([old, &state], Arc::clone(&kept));

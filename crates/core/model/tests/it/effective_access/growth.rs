@@ -30,10 +30,24 @@ fn add_application(cluster: &mut Cluster, number: usize) -> KeyId {
         0 => statements.extend([by_arn, allow("kms:CreateAlias", "*")]),
         1 => statements.push(when(by_tag(&name), "StringLike", "aws:ResourceTag/env", "pro*")),
         2 => statements.push(by_tag("${aws:PrincipalTag/app}")),
-        3 => statements.push(when(uses(), "StringEquals", "aws:PrincipalTag/app", "${aws:ResourceTag/app}")),
-        4 => statements.push(when(uses(), "ForAnyValue:StringEquals", "kms:ResourceAliases", &alias)),
-        5 => statements.push(when(uses(), "StringLike", "kms:RequestAlias", "alias/${aws:username}/*")),
-        6 => cluster.set_key_policy(key, &with(uses(), "Principal", json!({ "AWS": own_arn }))).unwrap(),
+        3 => statements.push(when(
+            uses(),
+            "StringEquals",
+            "aws:PrincipalTag/app",
+            "${aws:ResourceTag/app}",
+        )),
+        4 => {
+            statements.push(when(uses(), "ForAnyValue:StringEquals", "kms:ResourceAliases", &alias))
+        }
+        5 => statements.push(when(
+            uses(),
+            "StringLike",
+            "kms:RequestAlias",
+            "alias/${aws:username}/*",
+        )),
+        6 => cluster
+            .set_key_policy(key, &with(uses(), "Principal", json!({ "AWS": own_arn })))
+            .unwrap(),
         7 => {
             let only_own = when(uses(), "ArnEquals", "aws:PrincipalArn", &own_arn);
             cluster.set_key_policy(key, &with(only_own, "Principal", "*")).unwrap();
@@ -51,7 +65,8 @@ fn add_application(cluster: &mut Cluster, number: usize) -> KeyId {
         // This is how a team's policy confines its members.
         11 => {
             let denial = with(allow("*", "arn:aws:kms:*:*:key/*"), "Effect", "Deny");
-            statements.extend([uses(), when(denial, "StringNotEquals", "aws:ResourceTag/app", &name)]);
+            statements
+                .extend([uses(), when(denial, "StringNotEquals", "aws:ResourceTag/app", &name)]);
         }
         _ => {
             let limit = format!("limit{number}");
@@ -74,10 +89,13 @@ fn rows_read(count: usize) -> BTreeMap<&'static str, usize> {
     let names = Vec::from_iter((0..count).map(|number| format!("app{number}")));
     let group = GroupName::new("group_name", "apps").unwrap();
     let (world, root) = (&mut cluster.world, &cluster.root);
-    let created = world.administer(root, |ctx, by, _| create_group(ctx, by, &group, &EntityOptions::default()));
+    let created = world
+        .administer(root, |ctx, by, _| create_group(ctx, by, &group, &EntityOptions::default()));
     created.map(drop).unwrap();
     for name in &names {
-        world.administer(root, |ctx, by, _| change_membership(ctx, by, &group, &user(name), true)).unwrap();
+        world
+            .administer(root, |ctx, by, _| change_membership(ctx, by, &group, &user(name), true))
+            .unwrap();
     }
     // This user has a step for each application.
     cluster.add_user("deploy", "", &[]);
@@ -107,7 +125,8 @@ fn rows_read(count: usize) -> BTreeMap<&'static str, usize> {
         let is_application = |found: &&ReviewedPrincipal| found.entity.arn.contains(":user/app");
         assert_eq!(found.iter().filter(is_application).count(), applications, "{question}");
         for application in found.iter().filter(is_application) {
-            let number: usize = application.entity.arn.rsplit("app").next().unwrap().parse().unwrap();
+            let number: usize =
+                application.entity.arn.rsplit("app").next().unwrap().parse().unwrap();
             let reached = Vec::from_iter(application.paths.iter().map(|path| path.key));
             assert_eq!(reached, [keys[number]], "{question}, application {number}");
         }

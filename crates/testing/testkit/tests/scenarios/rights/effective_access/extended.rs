@@ -134,12 +134,16 @@ impl World {
             requests.extend(has_alias.then_some((probe, KEY_ALIASES[1])));
         }
         for group in requests.chunks(32) {
-            let results = join_all(group.iter().map(|(probe, name)| probe.send(caller, name))).await;
+            let results =
+                join_all(group.iter().map(|(probe, name)| probe.send(caller, name))).await;
             for ((probe, _), (form, reason)) in group.iter().zip(results) {
                 if reason.is_empty() || reason.starts_with("KEY_") {
                     into.insert((user, role, probe.key.clone(), probe.action, form), reason);
                 } else {
-                    assert!([DENIED, "DENIAL_LIMIT"].contains(&reason.as_str()), "{form}: {reason}");
+                    assert!(
+                        [DENIED, "DENIAL_LIMIT"].contains(&reason.as_str()),
+                        "{form}: {reason}"
+                    );
                 }
             }
         }
@@ -229,7 +233,10 @@ impl World {
                     assert!(needs_tag || allowed(role) > 0, "{role}: {context}");
                     self.checked.entry("roles").and_modify(|it| *it += steps.len()).or_default();
                 }
-                if direct.is_empty() && action == ACTIONS[0] && self.probes_of(key, action).next().is_some() {
+                if direct.is_empty()
+                    && action == ACTIONS[0]
+                    && self.probes_of(key, action).next().is_some()
+                {
                     let grant = json!({ "key_id": key, "grantee_principal": user, "operations": ["Encrypt"] });
                     let inline = json!({ "holder": user, "policy_name": "step", "document": document(&allow(action)) });
                     for (step, target, method, request) in [
@@ -253,10 +260,21 @@ impl World {
 
     /// Checks every action on every kind of key, under conditions that only some operations can meet.
     async fn check_every_operation(&mut self) {
-        let uses = || allow(json!(["kms:*crypt*", "kms:Gen*", "kms:Sign", "kms:Verify*", "kms:*capsulate", "kms:Derive*", "ssh:*"]));
+        let uses = || {
+            allow(json!([
+                "kms:*crypt*",
+                "kms:Gen*",
+                "kms:Sign",
+                "kms:Verify*",
+                "kms:*capsulate",
+                "kms:Derive*",
+                "ssh:*"
+            ]))
+        };
         let tenant = "kms:EncryptionContext:tenant";
         // The other side of a re-encryption has no context, and must stay open.
-        let on_keys = Value::from_iter(self.keys.iter().map(|key| format!("arn:aws:kms:*:*:key/{key}")));
+        let on_keys =
+            Value::from_iter(self.keys.iter().map(|key| format!("arn:aws:kms:*:*:key/{key}")));
         let denial = with(with(uses(), "Effect", "Deny"), "Resource", on_keys);
         let policy = json!({ "holder": "u2", "policy_name": "every" });
         for statements in [
@@ -448,8 +466,16 @@ async fn after_random_changes_every_tool_agrees_with_real_calls() {
         "drift",
         "generated policies",
         "undos that restored everything",
-    ].into_iter().chain(all_actions()) {
-        assert!(seed != SEED || world.checked.get(part) > Some(if part.contains(':') { &0 } else { &2 }), "{part}: {:?}", world.checked);
+    ]
+    .into_iter()
+    .chain(all_actions())
+    {
+        assert!(
+            seed != SEED
+                || world.checked.get(part) > Some(if part.contains(':') { &0 } else { &2 }),
+            "{part}: {:?}",
+            world.checked
+        );
     }
     world.site.finish().await;
 }

@@ -13,12 +13,16 @@ async fn the_access_review_has_every_path_or_says_what_it_lacks() {
     let site = Site::new("access-review").await;
     let (orders, other) = (site.aliased_key("orders").await, site.aliased_key("other").await);
     site.run_all(&["role detach application user", "key tag set orders app=shop"]);
-    let by_tag = |actions: Value| when(allow(actions), "StringEquals", "aws:ResourceTag/app", "shop");
+    let by_tag =
+        |actions: Value| when(allow(actions), "StringEquals", "aws:ResourceTag/app", "shop");
     site.user("=sum", &by_tag(json!(["kms:Decrypt", "kms:DisableKey"]))).await;
     site.role("night", &trust("AWS", &arn("user/=sum")), &by_tag("kms:Encrypt".into())).await;
     let reviewing = by_tag(json!(["kms:DescribeKey", "strongroom:ListKeyUsers"]));
     site.user("lead", &reviewing).await;
-    site.run_all(&["grant create other --user lead --operation Decrypt", "access-key create lead --token-out lead"]);
+    site.run_all(&[
+        "grant create other --user lead --operation Decrypt",
+        "access-key create lead --token-out lead",
+    ]);
 
     // The key, its aliases, the principal, the actions, the step and the source.
     let review = |line: &str, code| {
@@ -44,16 +48,27 @@ async fn the_access_review_has_every_path_or_says_what_it_lacks() {
     assert_eq!(review("key users --csv", 0), expected);
 
     let partial = review("--token-file lead key users --csv", 3).join("\n");
-    assert!(partial.contains(&format!("{orders}||role/night")) && !partial.contains(&other), "{partial}");
-    assert!(partial.contains("INCOMPLETE: not checked: keys whose users you may not list"), "{partial}");
+    assert!(
+        partial.contains(&format!("{orders}||role/night")) && !partial.contains(&other),
+        "{partial}"
+    );
+    assert!(
+        partial.contains("INCOMPLETE: not checked: keys whose users you may not list"),
+        "{partial}"
+    );
     site.shell().expect_output("key users missing --csv", 1, "ALIAS_NOT_FOUND");
     site.shell().expect_output("key users --csv --output json", 1, "choose either");
     let mixed = json!({ "everything": true, "principals": ["lead"] });
-    refused(site.root.call("Iam/ListEffectiveAccess", mixed).await, "INVALID_ARGUMENT", "everything");
+    refused(
+        site.root.call("Iam/ListEffectiveAccess", mixed).await,
+        "INVALID_ARGUMENT",
+        "everything",
+    );
 
     // The node has kept its index, which must learn of a new tag and of a new key.
     site.run_all(&["key tag set other app=shop", "key create --tag app=shop"]);
-    let of_role = review("key users --csv", 0).into_iter().filter(|row| row.ends_with("policy role-night"));
+    let of_role =
+        review("key users --csv", 0).into_iter().filter(|row| row.ends_with("policy role-night"));
     assert_eq!(of_role.count(), 3);
     site.finish().await;
 }
@@ -61,10 +76,20 @@ async fn the_access_review_has_every_path_or_says_what_it_lacks() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_keys_that_an_application_creates_are_no_drift_but_a_key_that_is_given_its_tag_is() {
     let site = Site::new("own-keys").await;
-    let tagged = |actions: Value, tag: &str| when(allow(actions), "StringEquals", &format!("aws:ResourceTag/{tag}"), "shop");
-    let creating = when(allow(json!(["kms:CreateKey", "kms:TagResource"])), "StringEquals", "aws:RequestTag/app", "shop");
+    let tagged = |actions: Value, tag: &str| {
+        when(allow(actions), "StringEquals", &format!("aws:ResourceTag/{tag}"), "shop")
+    };
+    let creating = when(
+        allow(json!(["kms:CreateKey", "kms:TagResource"])),
+        "StringEquals",
+        "aws:RequestTag/app",
+        "shop",
+    );
     let naming = with(allow("kms:CreateAlias"), "Resource", "arn:aws:kms:*:*:alias/shop/*");
-    let own = tagged(json!(["kms:Encrypt", "kms:CreateAlias", "strongroom:ManageKeysWithoutApproval"]), "app");
+    let own = tagged(
+        json!(["kms:Encrypt", "kms:CreateAlias", "strongroom:ManageKeysWithoutApproval"]),
+        "app",
+    );
     let file = json!({
         "policies": {
             "shop": document(&json!([creating, naming, own])),

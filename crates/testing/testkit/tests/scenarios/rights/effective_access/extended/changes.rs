@@ -91,7 +91,9 @@ impl Changes {
             7 => on_key(allow("kms:CreateGrant")),
             8 => allow("sts:AssumeRole"),
             9 => with(allow("iam:PutUserPolicy"), "Resource", arn("user/${aws:username}")),
-            10 => when(on_key(deny(action)), "StringNotEquals", "kms:EncryptionContext:tenant", "a"),
+            10 => {
+                when(on_key(deny(action)), "StringNotEquals", "kms:EncryptionContext:tenant", "a")
+            }
             _ => on_key(allow(action)),
         }
     }
@@ -136,8 +138,7 @@ impl Changes {
                     "Principal",
                     json!({ "AWS": ACCOUNT }),
                 );
-                let named =
-                    random.pick(&[allow(action), allow(action), deny(action)]).clone();
+                let named = random.pick(&[allow(action), allow(action), deny(action)]).clone();
                 let statements =
                     json!([account, with(named, "Principal", json!({ "AWS": principal_arn }))]);
                 json!({ "key_id": key, "policy": super::document(&statements) })

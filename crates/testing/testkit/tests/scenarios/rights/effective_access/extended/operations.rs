@@ -25,7 +25,8 @@ const SSH_PUBLIC_KEY: &str =
 
 /// Returns the policy of [`TRANSFER_KEY`].
 pub(super) fn transfer_key_policy() -> String {
-    let managing = allow(json!(["kms:Describe*", "kms:Get*", "kms:List*", "kms:Put*", "kms:CreateAlias"]));
+    let managing =
+        allow(json!(["kms:Describe*", "kms:Get*", "kms:List*", "kms:Put*", "kms:CreateAlias"]));
     let using = allow(json!(["kms:ReEncrypt*", "kms:Encrypt"]));
     document(&json!([
         with(managing, "Principal", json!({ "AWS": ACCOUNT })),
@@ -47,7 +48,9 @@ pub(super) async fn create_other_kinds(site: &Site) -> Vec<String> {
 fn uses() -> impl Iterator<Item = (Op, Action)> {
     let operations = Op::ALL.iter().filter(|operation| operation.kind() == AuditEventKind::Use);
     operations
-        .flat_map(|operation| required_actions(*operation).iter().map(move |action| (*operation, *action)))
+        .flat_map(|operation| {
+            required_actions(*operation).iter().map(move |action| (*operation, *action))
+        })
         .filter(|(_, action)| action.resource() == ActionResourceType::Key)
 }
 
@@ -75,16 +78,20 @@ impl Probe {
         let of_data_key = json!({ "key_id": name, "encryption_context": context });
         let of_cipher = with(of_data_key.clone(), "encryption_algorithm", algorithm.as_str());
         let of_message = json!({ "key_id": name, "message": DATA });
-        let signing = with(of_message.clone(), "signing_algorithm", "SIGNING_ALGORITHM_ECDSA_SHA_256");
+        let signing =
+            with(of_message.clone(), "signing_algorithm", "SIGNING_ALGORITHM_ECDSA_SHA_256");
         let of_mac = with(of_message, "mac_algorithm", "MAC_ALGORITHM_HMAC_SHA_256");
-        let of_secret = json!({ "key_id": name, "encapsulation_algorithm": "ENCAPSULATION_ALGORITHM_ML_KEM" });
+        let of_secret =
+            json!({ "key_id": name, "encapsulation_algorithm": "ENCAPSULATION_ALGORITHM_ML_KEM" });
         let with_input = |request: Value, field: &str| with(request, field, inputs[field].clone());
         let batch_of = |single| json!({ "items": [self.request(single, name)] });
         let transfer = format!("alias/{TRANSFER_KEY}");
         match operation {
             Op::Encrypt => with(of_cipher, "plaintext", DATA),
             Op::Decrypt => with_input(of_cipher, "ciphertext_blob"),
-            Op::GenerateDataKey | Op::GenerateDataKeyWithoutPlaintext => with(of_data_key, "number_of_bytes", 16),
+            Op::GenerateDataKey | Op::GenerateDataKeyWithoutPlaintext => {
+                with(of_data_key, "number_of_bytes", 16)
+            }
             Op::GenerateDataKeys => with(with(of_data_key, "number_of_bytes", 16), "count", 2),
             Op::GenerateDataKeyPair | Op::GenerateDataKeyPairWithoutPlaintext => {
                 with(of_data_key, "key_pair_spec", "DATA_KEY_PAIR_SPEC_ECC_NIST_P256")
@@ -108,7 +115,9 @@ impl Probe {
             ),
             Op::Encapsulate => of_secret,
             Op::Decapsulate => with_input(of_secret, "shared_secret_ciphertext_blob"),
-            Op::SignSshCertificate => json!({ "key_id": name, "public_key": SSH_PUBLIC_KEY, "principals": ["deploy"] }),
+            Op::SignSshCertificate => {
+                json!({ "key_id": name, "public_key": SSH_PUBLIC_KEY, "principals": ["deploy"] })
+            }
             Op::EncryptBatch => batch_of(Op::Encrypt),
             Op::DecryptBatch => batch_of(Op::Decrypt),
             Op::SignBatch => batch_of(Op::Sign),
@@ -123,7 +132,9 @@ impl Probe {
     pub(super) async fn send(&self, caller: &Caller, name: &str) -> (String, String) {
         let method = self.operation.call().unwrap().name;
         let reason = match caller.call(method, self.request(self.operation, name)).await {
-            Ok(response) => response["results"][0]["error"]["reason"].as_str().unwrap_or("").to_owned(),
+            Ok(response) => {
+                response["results"][0]["error"]["reason"].as_str().unwrap_or("").to_owned()
+            }
             Err(status) => status.reason(),
         };
         (format!("{} {name} {:?}", self.operation, self.tenant), reason)
@@ -135,12 +146,14 @@ impl Probe {
 pub(super) async fn find_probes(site: &Site, keys: &[String]) -> Vec<Probe> {
     let caller = site.user("prober", &allow(json!(["kms:*", "ssh:*"]))).await.grpc;
     let request = json!({ "key_id": format!("alias/{TRANSFER_KEY}"), "plaintext": DATA });
-    let of_transfer_key = caller.call("Crypto/Encrypt", request).await.unwrap()["ciphertext_blob"].take();
+    let of_transfer_key =
+        caller.call("Crypto/Encrypt", request).await.unwrap()["ciphertext_blob"].take();
     let mut candidates = Vec::new();
     for key in keys {
         let described = site.administer("Keys/DescribeKey", json!({ "key_id": key })).await;
         let spec = text(&described["key_metadata"]["key_spec"]);
-        let tenants = if spec.contains("SYMMETRIC") { &[Some("a"), Some("b")][..] } else { &[None] };
+        let tenants =
+            if spec.contains("SYMMETRIC") { &[Some("a"), Some("b")][..] } else { &[None] };
         for tenant in tenants {
             let mut probe = Probe {
                 key: key.clone(),

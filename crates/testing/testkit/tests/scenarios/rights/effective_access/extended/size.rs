@@ -55,17 +55,28 @@ async fn a_file_of_20_keys_is_compared_with_the_access_of_2000_users_in_a_few_ca
 /// Returns how many rows the node has read so far.
 async fn rows_read(site: &Site) -> u64 {
     let metrics = site.cluster.node(1).metrics().await.unwrap().text;
-    let lines = metrics.lines().filter(|line| line.starts_with("strongroom_row_cache_lookups_total"));
+    let lines =
+        metrics.lines().filter(|line| line.starts_with("strongroom_row_cache_lookups_total"));
     lines.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum()
 }
 
 /// Applies a file in which each application has its own key. Returns the rows that each command reads.
 async fn rows_of_commands(count: usize) -> [u64; 4] {
     let site = Site::new("many-applications").await;
-    let of_key = when(allow(json!(["kms:Decrypt", "kms:GenerateDataKey"])), "StringEquals", "aws:ResourceTag/app", "${aws:username}");
+    let of_key = when(
+        allow(json!(["kms:Decrypt", "kms:GenerateDataKey"])),
+        "StringEquals",
+        "aws:ResourceTag/app",
+        "${aws:username}",
+    );
     let mut file = json!({ "policies": { "shared": document(&of_key) }, "groups": { "apps": { "policies": ["shared"] } } });
     for name in (0..count).map(|number| format!("app{number}")) {
-        let own = when(allow("kms:Encrypt"), "ForAnyValue:StringEquals", "kms:ResourceAliases", &format!("alias/{name}"));
+        let own = when(
+            allow("kms:Encrypt"),
+            "ForAnyValue:StringEquals",
+            "kms:ResourceAliases",
+            &format!("alias/{name}"),
+        );
         file["keys"][&name] = json!({ "tags": { "app": name } });
         file["policies"][&name] = document(&own).into();
         file["users"][&name] = json!({ "policies": [name], "groups": ["apps"] });
@@ -94,5 +105,8 @@ async fn rows_of_commands(count: usize) -> [u64; 4] {
 #[tokio::test(flavor = "multi_thread")]
 async fn ten_times_the_applications_make_the_commands_read_ten_times_the_rows() {
     let (small, large) = (rows_of_commands(30).await, rows_of_commands(300).await);
-    assert!(small.iter().zip(large).all(|(small, large)| large <= 12 * small), "{small:?} {large:?}");
+    assert!(
+        small.iter().zip(large).all(|(small, large)| large <= 12 * small),
+        "{small:?} {large:?}"
+    );
 }
