@@ -96,9 +96,7 @@ impl LocationContents {
 
 /// Whether a file is empty, a marker or probe file, or a file of an audit archive.
 fn is_harmless(path: &str, bytes: u64) -> bool {
-    // A file in a directory is first written as `NAME.RANDOM.tmp`.
-    let unfinished = path.strip_suffix(".tmp").and_then(|stem| stem.rsplit_once('.'));
-    let path = unfinished.map_or(path, |(stem, _random)| stem);
+    let path = crate::name::finished_name(path).unwrap_or(path);
     let name = path.rsplit('/').next().unwrap_or(path);
     let is_note = name.starts_with(".strongroom-") || name == "key" || name == CHECKPOINT_FILE;
     if bytes == 0 || (is_note && bytes <= NOTE_BYTES_MAX) {

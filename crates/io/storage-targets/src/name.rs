@@ -27,6 +27,14 @@ pub fn backup_name_time_ms(name: &str) -> Option<u64> {
     time.as_millisecond().try_into().ok()
 }
 
+/// If `name` is that of a temporary file, `NAME.RANDOM.tmp`, returns the name that the file gets
+/// when it is finished.
+#[must_use]
+pub fn finished_name(name: &str) -> Option<&str> {
+    let (finished, random) = name.strip_suffix(".tmp")?.rsplit_once('.')?;
+    (!random.contains('/')).then_some(finished)
+}
+
 /// Returns a new file name with the prefix `kind`, for a backup taken at `unix_ms`.
 #[must_use]
 pub fn new_backup_name(kind: &str, unix_ms: u64, random: [u8; 4]) -> String {

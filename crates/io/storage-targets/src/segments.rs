@@ -165,11 +165,11 @@ impl<'a> SegmentFolder<'a> {
 
     /// Returns the timeline (branch) and the segment that a file's path in a backup location names.
     #[must_use]
-    pub fn parse_path(file: &ListedFile) -> Option<(&str, SegmentFile)> {
-        let below = file.name.strip_prefix(SEGMENTS_FOLDER)?.strip_prefix('/')?;
+    pub fn parse_path(path: &str) -> Option<(&str, SegmentFile)> {
+        let below = path.strip_prefix(SEGMENTS_FOLDER)?.strip_prefix('/')?;
         let (folder, name) = below.split_once('/')?;
         let branch = folder.split_once('_').map_or(first_branch(folder), |(_, branch)| branch);
-        Some((branch, SegmentFile::parse(&ListedFile { name: name.to_owned(), ..*file })?))
+        Some((branch, SegmentFile::parse(&ListedFile::new(name.to_owned(), 0, ()))?))
     }
 
     /// Returns a file's path in the backup location.

@@ -4,6 +4,7 @@
 //! It accepts one access key id, and checks neither the signature nor the secret key. The names of
 //! objects begin with their bucket.
 
+mod versions;
 mod wrong_answers;
 
 use std::{
@@ -53,6 +54,10 @@ pub enum ObjectStoreFault {
     Unrouted,
     /// The store responds to so many further listings of versions with 503.
     FailsVersionListings(u32),
+    /// The access key may not list versions.
+    DeniesVersions,
+    /// The store has no listing of versions, even if it keeps them.
+    HidesVersions,
     /// The store deletes no object.
     KeepsObjects,
     /// The store refuses every part of a multipart upload.
@@ -70,7 +75,10 @@ struct FakeStoreState {
     objects: BTreeMap<String, Bytes>,
     /// The parts of each multipart upload in progress, by part number.
     uploads: BTreeMap<String, BTreeMap<u32, Bytes>>,
-    uploads_begun: u64,
+    /// The object's name for each upload that was ever begun, by the upload's id.
+    upload_names: BTreeMap<String, String>,
+    /// The replaced and deleted objects, oldest first. `None` while versioning is off.
+    old_versions: Option<Vec<(String, Bytes)>>,
     requests: u64,
     sent_bytes: u64,
     /// Objects that are listed, but can't be read.
@@ -215,8 +223,11 @@ async fn serve(listener: TcpListener, content: Arc<Mutex<FakeStoreState>>) {
                 {
                     tokio::time::sleep(Duration::from_millis(25)).await;
                 }
-                let answer = handle_request(&mut content.lock(), &asked).unwrap_or_else(refused);
-                content.lock().sent_bytes += answer.size_hint().lower();
+                let mut content = content.lock();
+                let before = content.objects.get(&asked.name).cloned();
+                let answer = handle_request(&mut content, &asked).unwrap_or_else(refused);
+                content.keep_replaced(&asked.name, before);
+                content.sent_bytes += answer.size_hint().lower();
                 Ok::<_, Infallible>(answer)
             }
         });
@@ -323,19 +334,25 @@ fn handle_request(
     }
     match (&asked.method, upload) {
         (&Method::GET, _) if asked.query.contains_key("list-type") => Ok(list(content, asked)),
-        (&Method::GET, _) if asked.query.contains_key("versions") => Err(NOT_IMPLEMENTED),
+        (&Method::GET, _) if asked.query.contains_key("versions") => {
+            versions::list_versions(content, asked)
+        }
+        (&Method::GET, _) if asked.query.contains_key("versioning") => {
+            Ok(versions::versioning(content))
+        }
+        (&Method::GET, _) if asked.query.contains_key("uploads") => {
+            Ok(versions::list_uploads(content, asked))
+        }
         (&Method::GET, _) if content.cold.contains(&asked.name) => {
             Err((StatusCode::FORBIDDEN, "InvalidObjectState"))
         }
         (&Method::GET | &Method::HEAD, _) => read(content, asked),
         (&Method::POST, None) if asked.query.contains_key("uploads") => {
-            content.uploads_begun += 1;
-            let id = content.uploads_begun.to_string();
+            let id = content.begin_upload(&asked.name);
             let xml = format!(
                 "<InitiateMultipartUploadResult><UploadId>{id}</UploadId>\
                  </InitiateMultipartUploadResult>"
             );
-            content.uploads.insert(id, BTreeMap::new());
             Ok(Response::new(Full::from(xml)))
         }
         (&Method::PUT, Some(upload)) => {
@@ -397,7 +414,7 @@ fn read(
     content: &FakeStoreState,
     asked: &FakeStoreRequest,
 ) -> Result<FakeStoreResponse, FakeStoreError> {
-    let object = content.objects.get(&asked.name);
+    let object = content.requested_version(asked);
     let object = object.ok_or((StatusCode::NOT_FOUND, "NoSuchKey"))?;
     let (from, to) = asked.range.unwrap_or((0, None));
     let to = to.unwrap_or(object.len()).min(object.len());

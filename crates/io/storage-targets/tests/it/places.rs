@@ -93,7 +93,7 @@ pub(crate) fn access(store: &FakeObjectStore, id: &str) -> ObjectStoreSettings {
     }
 }
 
-fn bucket(store: &FakeObjectStore) -> StorageLocation {
+pub(crate) fn bucket(store: &FakeObjectStore) -> StorageLocation {
     let url = BucketUrl::parse("s3://bucket/some/prefix").unwrap();
     StorageLocation::bucket(&url, &access(store, FakeObjectStore::ACCESS_KEY_ID)).unwrap()
 }
