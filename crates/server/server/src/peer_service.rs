@@ -225,6 +225,7 @@ impl Node for PeerService {
             setup: core.cluster.setup.latest().as_deref().cloned(),
             disk_low: core.replica.disk.is_low(),
             erased_below_epoch: core.replica.state.erased().below_epoch.map_or(0, |epoch| epoch.0),
+            erased_through: core.commit.backup_location.erased_through(core).0,
             version: strongroom_node::VERSION.to_owned(),
             cluster_version_max: ClusterInfo::VERSION_KNOWN,
             name: core.config.node_name(),

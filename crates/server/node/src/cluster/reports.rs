@@ -79,6 +79,8 @@ pub struct MemberReport {
     pub setup: Option<Arc<peer::Setup>>,
     /// The member has erased what the rekey that added this barrier epoch replaced. 0 for no rekey.
     pub erased_below_epoch: BarrierEpoch,
+    /// The member has erased the key material that was deleted up to this log index.
+    pub erased_through: LogIndex,
     /// How long the requests for this report and the previous ones took.
     pub round_trips: RoundTrips,
     /// When the report arrived.
@@ -346,6 +348,7 @@ impl MemberReports {
             fitness: response.fitness,
             setup: response.setup.map(Arc::new),
             erased_below_epoch: BarrierEpoch(response.erased_below_epoch),
+            erased_through: LogIndex(response.erased_through),
             round_trips,
             received_at: Instant::now(),
         };

@@ -13,7 +13,7 @@ use std::{
 
 use anyhow::Context as _;
 use parking_lot::Mutex;
-use strongroom_base::{Revision, Term};
+use strongroom_base::{LogIndex, Revision, Term};
 use strongroom_model as model;
 use strongroom_storage_targets::StorageLocation;
 
@@ -33,6 +33,24 @@ pub struct BackupLocationClient {
     /// Set when a probe fails. If this node leads, that makes the next inspection of the backups
     /// due.
     pub suspects_damage: AtomicBool,
+    /// For each file that is being written: how far this node had erased when that began.
+    writes: Mutex<Vec<LogIndex>>,
+}
+
+/// A write to the backup location that is in progress. It ends when this is dropped.
+pub struct LocationWrite<'a> {
+    client: &'a BackupLocationClient,
+    /// How far this node had erased deleted key material when the write began.
+    erased_through: LogIndex,
+}
+
+impl Drop for LocationWrite<'_> {
+    fn drop(&mut self) {
+        let mut writes = self.client.writes.lock();
+        if let Some(position) = writes.iter().position(|index| *index == self.erased_through) {
+            writes.swap_remove(position);
+        }
+    }
 }
 
 /// An open client for the backup location, which is reused until the backup schedule or the Raft
@@ -67,6 +85,22 @@ impl BackupLocationClient {
         let archive = Arc::new(archive);
         *connection = Some(CachedBackupConnection { archive: Arc::clone(&archive), opened_for });
         Ok(archive)
+    }
+
+    /// Notes that this node begins to read its state or log, in order to write it to the location.
+    #[must_use]
+    pub fn begin_write(&self, core: &NodeCore) -> LocationWrite<'_> {
+        let mut writes = self.writes.lock();
+        let erased_through = core.replica.state.erased().deleted_through;
+        writes.push(erased_through);
+        LocationWrite { client: self, erased_through }
+    }
+
+    /// Returns the log index up to which deleted key material is neither in this node's files, nor
+    /// on its way from here to the location, where no listing would show it yet.
+    pub fn erased_through(&self, core: &NodeCore) -> LogIndex {
+        let writes = self.writes.lock();
+        writes.iter().copied().fold(core.replica.state.erased().deleted_through, LogIndex::min)
     }
 
     /// Drops the connection, and with it the object store's credentials.
