@@ -13,8 +13,7 @@ pub(crate) const HEADER_BYTES_MAX: usize = 4096;
 
 /// What to tell people about a backup with [`BackupFileHeader::has_replaced_secrets`].
 pub const REPLACED_SECRETS_WARNING: &str = "the shares from before the last rekey may open it. Once \
-    `strongroom status` shows that the old rows are erased, create another backup, and delete this \
-    one";
+    `strongroom status` shows that the old rows are erased, a new backup does not have that flaw";
 
 /// The metadata at the start of a backup file. None of it is secret.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -102,7 +101,7 @@ impl fmt::Display for UnerasedMaterial {
         if !self.keys.is_empty() {
             write!(f, " (latest deletions: {})", self.keys.join(", "))?;
         }
-        write!(f, ". To destroy that material, create another backup, and delete this one")
+        write!(f, ". Older files may have it too: `strongroom key show KEY` tells when it is gone")
     }
 }
 

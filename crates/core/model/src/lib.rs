@@ -147,6 +147,9 @@ pub use cluster::audit_defaults::{DiskRoom, adopt_backup_location};
 pub use cluster::backup_progress::{
     BackupProgress, BaseBackup, ContinuousBackupOptions, ExtraBackupReason,
 };
+pub use cluster::backup_purge::{
+    PURGE_LISTED_KEYS_MAX, PurgeBackups, record_backup_purge, request_backup_purge,
+};
 pub use cluster::backup_requirement::MissingBackups;
 pub use cluster::backup_settings::{
     BackupScheduleChange, UpdateBackupSchedule, update_backup_schedule,
@@ -168,6 +171,9 @@ pub use cluster::certificates::{
     remove_certificate_authority, set_certificate_authority, view_certificate_authority,
 };
 pub use cluster::custody::{change_custody, hand_over_root_key, seal_cluster};
+pub use cluster::destruction_status::{
+    DestructionHold, DestructionObstacle, DestructionStatus, set_destruction_status,
+};
 pub use cluster::emergency::grant_emergency_access;
 pub use cluster::feeds::{
     AuditFeedState, FeedStart, audit_feeds, delete_audit_feed, record_feed_progress, set_audit_feed,

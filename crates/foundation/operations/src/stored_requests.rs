@@ -43,11 +43,12 @@ impl Operation {
     /// Whether a pending change keeps a request of this operation, unless that has a secret.
     #[must_use]
     pub const fn has_storable_request(self) -> bool {
-        // These involve other nodes or regions, which no rehearsal can stand in for.
+        // These involve other nodes, regions or the backup location, which no rehearsal can stand in for.
         self.can_be_step()
             || matches!(
                 self,
-                Self::RemoveMember
+                Self::PurgeBackups
+                    | Self::RemoveMember
                     | Self::UpdatePrimaryRegion
                     | Self::ForgetRegion
                     | Self::AcceptMigration

@@ -964,6 +964,11 @@ operations! {
     /// Returns the certificate that a deleted key, or a deleted imported material, is destroyed.
     GetDestructionCertificate = 392: Administration, Kms, [], NoKey,
         roles(ANY_ROLE, [DescribeKey]), any_node("Keys/GetDestructionCertificate", Reads);
+    /// Has the leader give up all restore points, so that deleted key material leaves the backups.
+    PurgeBackups = 393: Administration, Kms, [Change(OnlyGives, Journal)], NoKey,
+        second_person(ADMINISTRATOR, [SetBackupSchedule],
+            "Give up all restore points, to destroy the deleted key {key}"),
+        one_node("Backup/PurgeBackups");
 }
 
 /// The calls that are not recorded in the audit log.

@@ -13,6 +13,7 @@ use strongroom_node::{
     cluster::setup::LocationAccess,
     core::NodeCore,
     monitoring::{
+        sample::BackupSample,
         speed::Slowness,
         warnings::{Kind, OperatorWarning},
     },
@@ -65,6 +66,7 @@ pub fn collect(core: &NodeCore) -> Vec<OperatorWarning> {
         all.extend(notice.map(|notice| OperatorWarning::new(kind, notice, advice)));
     }
     let sample = core.monitoring.sample();
+    all.extend(destruction_warnings(sample.backups));
     let of_store = sample.backups.store_ca_expires;
     let of_store =
         of_store.and_then(|at| expiry_warning("the CA of the store for backups", at, now));
@@ -188,6 +190,26 @@ fn machine_warnings(core: &NodeCore) -> Vec<OperatorWarning> {
     }
     all.extend(strongroom_node::cluster::settings::warnings(core));
     all
+}
+
+/// Returns warnings about deleted key material that can't be recorded as destroyed, or is late.
+fn destruction_warnings(backups: BackupSample) -> Vec<OperatorWarning> {
+    let fault = backups.destruction_obstacle.filter(|obstacle| obstacle.is_fault());
+    let blocked = fault.map(|obstacle| {
+        OperatorWarning::new(
+            Kind::DestructionBlocked,
+            format!("deleted keys don't count as destroyed, because {}", obstacle.description()),
+            "see `strongroom backup schedule show`",
+        )
+    });
+    let postponed = backups.is_destruction_postponed.then(|| {
+        OperatorWarning::new(
+            Kind::DestructionPostponed,
+            "a deleted key stays in the backups beyond its announced day",
+            "see `strongroom key list --deleted`, and tell its owner",
+        )
+    });
+    blocked.into_iter().chain(postponed).collect()
 }
 
 /// Returns warnings about what the leader has found in the backup location.

@@ -6,12 +6,14 @@
 //!
 //! The leader also creates backups on the cluster's schedule, and deletes the oldest. With
 //! continuous backup, it also copies the Raft log, which a restore replays (ADR 0067). It inspects
-//! the backup location regularly, for lost files and for files of another timeline (ADR 0086).
+//! the backup location regularly, for lost files and for files of another timeline (ADR 0086),
+//! and records when deleted key material has left it (ADR 0129).
 
 mod chain;
 mod comparison;
 mod copier;
 mod create;
+mod destruction;
 mod erased;
 pub mod exposure;
 mod forks;
@@ -19,6 +21,7 @@ mod inspection;
 mod later_changes;
 mod other_writers;
 pub mod probe;
+mod purge;
 mod restore_points;
 mod retention;
 mod scheduled;
@@ -31,7 +34,10 @@ use strongroom_node::{core::NodeCore, secrets::records};
 pub use comparison::find_restore_drill_problem;
 pub use copier::{copy_before_exit, run as copy_log};
 pub use create::{BackupRequirements, confirm_backup, create_backup};
+pub use destruction::run as record_destructions;
 pub use inspection::run as inspect_place;
+pub(crate) use purge::awaits_erasure as purge_awaits_erasure;
+pub use purge::preview::{preview_purge, purge_message};
 pub use restore_points::oldest_restore_point_ms;
 pub use scheduled::{
     list_stored_backups, run as run_schedule, sample_backup_schedule as sample_schedule,

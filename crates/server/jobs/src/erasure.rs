@@ -114,11 +114,11 @@ enum LastAttempt {
 }
 
 impl LastAttempt {
-    /// Whether it is too early for the next erasure. What a rekey replaced does not wait for
-    /// [`ERASURE_INTERVAL_MIN`]: rekeys are rare, and the old shares open it until it is erased.
-    fn delays(self, has_rekey_leftovers: bool, now: Instant) -> bool {
+    /// Whether it is too early for the next erasure. An urgent one does not wait for
+    /// [`ERASURE_INTERVAL_MIN`].
+    fn delays(self, is_urgent: bool, now: Instant) -> bool {
         match self {
-            Self::Succeeded(began) => !has_rekey_leftovers && now < began + ERASURE_INTERVAL_MIN,
+            Self::Succeeded(began) => !is_urgent && now < began + ERASURE_INTERVAL_MIN,
             Self::Failed(began) => now < began + RETRY_DELAY,
         }
     }
@@ -166,8 +166,11 @@ pub async fn run(core: Arc<NodeCore>, lock: Arc<ErasureLock>) {
         }
         lock.0.lock().await.time_until_settled(wanted, Instant::now());
         let now = Instant::now();
-        let has_rekey_leftovers = erased.below_epoch < wanted.below_epoch;
-        let is_early = last_attempt.is_some_and(|last| last.delays(has_rekey_leftovers, now));
+        // Rekeys are rare, and the old shares open what one replaced until it is erased. For a purge
+        // of the backups, a person waits.
+        let is_urgent =
+            erased.below_epoch < wanted.below_epoch || crate::backup::purge_awaits_erasure(&core);
+        let is_early = last_attempt.is_some_and(|last| last.delays(is_urgent, now));
         // Rewriting needs free space, and a full disk would stop the node.
         if is_early || core.is_draining() || core.replica.disk.is_low() {
             continue;

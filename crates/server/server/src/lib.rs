@@ -235,6 +235,7 @@ fn spawn_background_tasks(node: &Arc<RunningNode>, certificates: Arc<strongroom_
     node.spawn(backup::run_schedule(Arc::clone(core), Arc::clone(&node.backup_store)));
     node.spawn(backup::copy_log(Arc::clone(core), Arc::clone(&node.backup_store)));
     node.spawn(backup::inspect_place(Arc::clone(core), Arc::clone(&node.backup_store)));
+    node.spawn(backup::record_destructions(Arc::clone(core), Arc::clone(&node.backup_store)));
     node.spawn(backup::exposure::watch(Arc::clone(core)));
     node.spawn(erasure::run(Arc::clone(core), Arc::clone(&node.erasure_lock)));
     node.spawn(deleted_keys::run(Arc::clone(core)));

@@ -145,6 +145,11 @@ impl FakeObjectStore {
         self.content.lock().objects.insert(name.to_owned(), bytes.into());
     }
 
+    /// Removes an object directly, and keeps no old version of it.
+    pub fn remove(&self, name: &str) {
+        self.content.lock().objects.remove(name);
+    }
+
     /// Returns the number of multipart uploads that were begun, but neither completed nor aborted.
     #[must_use]
     pub fn uploads(&self) -> usize {

@@ -9,6 +9,7 @@ pub mod local;
 pub(super) mod location;
 mod point_args;
 mod preview;
+mod purge;
 pub(crate) mod remove_branch;
 pub(crate) mod replace_secrets;
 
@@ -54,6 +55,8 @@ pub(crate) enum BackupCommand {
     AcknowledgeFork,
     /// Clear the warning that restore points have disappeared
     AcknowledgeLoss,
+    /// Give up all restore points, so that a deleted key is destroyed now
+    Purge(purge::PurgeArgs),
     /// Delete an abandoned timeline (branch) of backups; works offline
     RemoveBranch(remove_branch::RemoveArgs),
 }
@@ -74,6 +77,7 @@ pub(crate) async fn run(
         }
         BackupCommand::AcknowledgeFork => schedule::acknowledge_fork(&session).await?,
         BackupCommand::AcknowledgeLoss => schedule::acknowledge_loss(&session).await?,
+        BackupCommand::Purge(args) => return purge::run(&args, &session).await,
         BackupCommand::List(args) => return list(&args, environment, session.output).await,
         BackupCommand::Restore(args) => {
             restore::restore_cluster(&args, &session, environment).await?

@@ -186,7 +186,7 @@ impl PropertySet {
             | TypedRow::Users(AttachmentCount { count: _ }) => {}
             TypedRow::AccessKeyUse(AccessKeyLastUse { last_used: _ })
             | TypedRow::CallerCertificate(CallerCertificate { holder: _, expires: _, last_used: _, issuer: _ })
-            | TypedRow::BackupRuns(BackupRuns { last: _, failures: _, last_failure_at: _, problem: _, highest_saved_seal_epoch: _, deletion_problem: _, outdated_before: _, log_problem: _, fork: _, unerased: _, has_replaced_secrets: _, restore_points: _, before_forks: _ }) => {}
+            | TypedRow::BackupRuns(BackupRuns { last: _, failures: _, last_failure_at: _, problem: _, highest_saved_seal_epoch: _, deletion_problem: _, outdated_before: _, log_problem: _, fork: _, unerased: _, has_replaced_secrets: _, restore_points: _, before_forks: _, destruction: _, purge: _ }) => {}
         }
         all
     }

@@ -6,7 +6,7 @@ use strongroom_crypto::SecretBytes;
 use strongroom_store_proto::{self as format, store};
 
 use super::invalid_field;
-use crate::rows::cluster::RecordError;
+use crate::{cluster::destruction_status::DestructionStatus, rows::cluster::RecordError};
 
 /// The interval, retention and location of automatic backups. Has no `Debug`, because it contains a
 /// secret.
@@ -152,6 +152,10 @@ pub struct BackupRuns {
     pub restore_points: Vec<String>,
     /// The automatic backups of the timelines that the cluster has left at a fork, oldest first.
     pub before_forks: Vec<store::BackupBeforeFork>,
+    /// What keeps deleted key material from counting as destroyed.
+    pub destruction: DestructionStatus,
+    /// The latest request to purge the backups, with its result once there is one.
+    pub purge: Option<store::BackupPurge>,
 }
 
 /// The latest automatic backup that was written and then read back from its location.
@@ -170,6 +174,12 @@ pub struct LastBackup {
 impl BackupRuns {
     /// The number of restore points that are remembered.
     pub const RESTORE_POINTS_MAX: usize = 256;
+
+    /// Returns the purge that the leader has yet to carry out, if there is one.
+    #[must_use]
+    pub fn pending_purge(&self) -> Option<&store::BackupPurge> {
+        self.purge.as_ref().filter(|purge| !purge.finished)
+    }
 
     /// Remembers these restore points, oldest first. Of too many, it keeps the oldest and the newest.
     pub(crate) fn with_restore_points(self, mut names: Vec<String>) -> Self {
@@ -213,6 +223,8 @@ impl BackupRuns {
             has_replaced_secrets: self.has_replaced_secrets,
             restore_points: self.restore_points.clone(),
             before_forks: self.before_forks.clone(),
+            destruction: self.destruction.encode(),
+            purge: self.purge.clone(),
         })
     }
 
@@ -232,6 +244,8 @@ impl BackupRuns {
             has_replaced_secrets: row.has_replaced_secrets,
             restore_points: row.restore_points,
             before_forks: row.before_forks,
+            destruction: row.destruction.map(DestructionStatus::decode).unwrap_or_default(),
+            purge: row.purge,
             last: Some(LastBackup { started_at, name, bytes, seal_epoch })
                 .filter(|last| last.started_at.0 > 0),
             failures: row.failures,
@@ -295,6 +309,15 @@ mod tests {
         let runs = BackupRuns {
             before_forks: vec![store::BackupBeforeFork { index: 7, ..<_>::default() }],
             outdated_before: UnixMillis(3),
+            destruction: DestructionStatus {
+                hold: Some(crate::DestructionHold {
+                    obstacle: crate::DestructionObstacle::UnknownFile,
+                    detail: "o".into(),
+                    from_index: strongroom_base::LogIndex(4),
+                }),
+                is_postponed: true,
+            },
+            purge: Some(store::BackupPurge { requested_ms: 6, ..<_>::default() }),
             last: Some(last),
             failures: 2,
             last_failure_at: UnixMillis(8),

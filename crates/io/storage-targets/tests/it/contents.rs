@@ -25,7 +25,12 @@ async fn everything(location: &StorageLocation) -> Vec<String> {
 #[tokio::test]
 async fn a_bucket_without_versions_shows_deep_objects_odd_names_and_uploads() {
     let store = FakeObjectStore::start().await.unwrap();
-    for name in ["bucket/some/prefix/a", "bucket/some/prefix/deep/er/b", "bucket/some/prefix/odd//c", "bucket/elsewhere/d"] {
+    for name in [
+        "bucket/some/prefix/a",
+        "bucket/some/prefix/deep/er/b",
+        "bucket/some/prefix/odd//c",
+        "bucket/elsewhere/d",
+    ] {
         store.put(name, "x");
     }
     store.abandon_upload("bucket/some/prefix/e");

@@ -1,6 +1,7 @@
 //! The gRPC service `strongroom.v1.Backup`: creates and restores backups, and manages their
 //! schedule.
 
+mod purge;
 pub(super) mod schedule;
 
 use std::sync::Arc;

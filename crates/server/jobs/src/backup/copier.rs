@@ -193,6 +193,7 @@ impl LogCopier {
             return Ok(Some(step));
         }
 
+        let _writing = core.commit.backup_location.begin_write(core);
         let began = (Instant::now(), *core.replica.audit_size.borrow());
         let Some(segment) = build_segment_after(core, progress.copied, self.last_tag).await? else {
             return Ok(Some(LogCopyStep::Purged));
@@ -294,6 +295,7 @@ pub async fn copy_before_exit(
     let copying = async {
         anyhow::ensure!(!progress.timeline_awaits_backup(), "the new branch has no backup yet");
         let timeline = store.open(core, &progress)?;
+        let _writing = core.commit.backup_location.begin_write(core);
         let mut copied = progress.copied;
         let mut last_tag = None;
         while copied < needed {

@@ -109,7 +109,11 @@ impl BackupLocationInspector {
             internal_transactions::decide_on(core, &secrets, model::scheduled_backups).ok()?
         });
         // Before the first backup there is nothing to inspect, and the schedule reports its own failures.
-        let runs = scheduled.filter(|it| !it.is_paused).map(|it| (it.schedule.keep, it.runs));
+        let runs = scheduled.filter(|scheduled| !scheduled.is_paused).map(|scheduled| {
+            // A purge keeps one backup, and its leader may have stopped before it recorded that.
+            let purges = scheduled.runs.pending_purge().is_some();
+            (if purges { Some(1) } else { scheduled.schedule.keep }, scheduled.runs)
+        });
         let Some((keep, BackupRuns { last: Some(last), restore_points, before_forks, .. })) = runs
         else {
             return;
@@ -246,7 +250,7 @@ impl BackupLocationInspector {
 
 /// Returns the time between inspections of the backup location while nothing is written. It grows
 /// with the idle time and the number of files.
-fn idle_inspection_interval(idle: Duration, listed_files: usize) -> Duration {
+pub(super) fn idle_inspection_interval(idle: Duration, listed_files: usize) -> Duration {
     let for_files = IDLE_INTERVAL_PER_FILE * u32::try_from(listed_files).unwrap_or(u32::MAX);
     (idle / 10).clamp(BUSY_INTERVAL, IDLE_INTERVAL_MAX).max(for_files.min(INSPECTION_INTERVAL_MAX))
 }

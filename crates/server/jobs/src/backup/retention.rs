@@ -13,7 +13,9 @@ use std::{cmp::Reverse, ops::RangeInclusive};
 
 use futures::future::join_all;
 use strongroom_base::UnixMillis;
-use strongroom_storage_targets::{SegmentError, SegmentFile, StorageLocationError, name};
+use strongroom_storage_targets::{
+    SegmentError, SegmentFile, SegmentFolder, StorageLocationError, name,
+};
 
 use super::{forks::BackupLocationSurvey, store::OwnTimeline};
 
@@ -92,7 +94,13 @@ pub(super) async fn prune_backups(
     let is_old = |name: &str| {
         name::backup_name_time_ms(name).is_some_and(|time| time + DAY_MS < retention.now.0)
     };
-    let mut names = plan.backups;
+    // The same holds for a segment. Its file goes with the log around it.
+    let is_outdated_segment = |path: &&str| {
+        let segment = name::finished_name(path).and_then(SegmentFolder::parse_path);
+        segment.is_some_and(|(_, segment)| segment.last <= plan.log_through)
+    };
+    let mut names = plan.backups.clone();
+    names.extend(survey.segments.others.iter().map(String::as_str).filter(is_outdated_segment));
     names.extend(
         survey
             .listed_files
@@ -111,7 +119,7 @@ pub(super) async fn prune_backups(
     if let Some((_, problem)) = plan.uncertain_ranges.first() {
         pruned.problem.get_or_insert(format!(
             "{problem}. It may be the end of another branch, so the files that lead to it stay: \
-             make it readable, or delete it"
+             make it readable"
         ));
     }
     if let Some(name) = plan.unreadable_surplus_backup {
@@ -276,8 +284,7 @@ async fn delete_from_backup_location(timeline: &OwnTimeline, path: &str) -> Resu
 /// Whether this is the name of the temporary file that an interrupted automatic backup leaves
 /// behind.
 fn is_unfinished_backup_name(name: &str) -> bool {
-    let stem = name.strip_suffix(".tmp").and_then(|name| name.rsplit_once('.'));
-    stem.is_some_and(|(stem, _random)| is_automatic_backup_name(stem))
+    name::finished_name(name).is_some_and(is_automatic_backup_name)
 }
 
 /// Whether this is the name of a backup that a cluster created automatically, either scheduled or

@@ -32,6 +32,7 @@ use super::{
     create::{BackupRequirements, create_backup},
     erased,
     forks::{self, BackupLocationSurvey, SurveyScope},
+    purge,
     retention::{self, BackupPruningOutcome, BackupRetention},
     seal_epoch_of_last_rekey,
     store::{OwnTimeline, SharedBackupLocation},
@@ -44,7 +45,7 @@ const RETRY_DELAY: Duration = Duration::from_mins(1);
 
 /// Why a scheduled backup was not created.
 #[derive(Debug, thiserror::Error)]
-enum ScheduledBackupError {
+pub(super) enum ScheduledBackupError {
     /// The backup location is invalid, or this node's configuration does not allow it.
     #[error("the destination {0}")]
     Location(#[from] allowed_location::LocationError),
@@ -76,8 +77,15 @@ pub fn sample_backup_schedule(core: &NodeCore) -> Option<BackupSample> {
             .ok()?;
     let rekeyed = seal_epoch_of_last_rekey(core);
     let blocks_new_keys = hold::missing_backups(core, &secrets).ok()?.is_some();
-    let none =
-        BackupSample { saved_seal_epoch: Some(saved), blocks_new_keys, ..BackupSample::default() };
+    let destruction =
+        internal_transactions::decide_on(core, &secrets, model::DestructionStatus::read).ok()?;
+    let none = BackupSample {
+        saved_seal_epoch: Some(saved),
+        blocks_new_keys,
+        destruction_obstacle: destruction.hold.map(|hold| hold.obstacle),
+        is_destruction_postponed: destruction.is_postponed,
+        ..BackupSample::default()
+    };
     let Some(scheduled) = scheduled else { return Some(none) };
     let last = scheduled.runs.last.as_ref();
     let store = scheduled.schedule.store.as_ref();
@@ -94,10 +102,10 @@ pub fn sample_backup_schedule(core: &NodeCore) -> Option<BackupSample> {
         failures: scheduled.runs.failures,
         due: scheduled.next_due_time(rekeyed),
         is_paused: scheduled.is_paused,
-        blocks_new_keys,
         keeps_too_many: !scheduled.runs.deletion_problem.is_empty(),
         is_unerased: !scheduled.runs.unerased.is_empty(),
         store_ca_expires: store.and_then(|store| last_expiry(store.ca.as_bytes())),
+        ..none
     })
 }
 
@@ -145,7 +153,9 @@ pub async fn run(core: Arc<NodeCore>, store: Arc<SharedBackupLocation>) {
         if Instant::now() < not_before {
             continue;
         }
+        purge::run_if_requested(&core, &store).await;
         let Some(scheduled) = schedule_if_due(&core) else { continue };
+        let _backing_up = store.backing_up.lock().await;
         let schedule_set_at = scheduled.schedule.set_at;
         let mut pruning = None;
         let Some(run) = attempt_backup(&core, &store, scheduled, &mut pruning).await else {
@@ -236,28 +246,8 @@ async fn attempt_backup<'a>(
         _ = phases.wait_for(|phase| !phase.has_secrets()) => Err(ScheduledBackupError::Stopped),
     };
     let problem = match result {
-        Ok((name, summary, BackupPruningOutcome { deleted, problem })) => {
-            let (bytes, header) = (summary.bytes, &summary.preamble.header);
-            let (index, seal_epoch) = (LogIndex(header.index), Some(SealEpoch(header.seal_epoch)));
-            tracing::info!(bytes, %index, deleted = deleted.len(), "a scheduled backup is complete");
-            if let Some(problem) = &problem {
-                tracing::warn!(problem, "older scheduled backups were not deleted");
-            }
-            core.monitoring.metrics.backup_ran(true);
-            let backup = LastBackup { started_at, name, bytes, seal_epoch };
-            let deletion_problem = problem.unwrap_or_default();
-            let timeline = header.branch().to_owned();
-            let unerased = header.unerased.as_ref().map_or_else(String::new, ToString::to_string);
-            return Some(BackupAttemptOutcome::Succeeded {
-                backup,
-                index,
-                timeline,
-                unerased,
-                has_replaced_secrets: header.has_replaced_secrets,
-                is_extra,
-                deleted,
-                deletion_problem,
-            });
+        Ok((name, summary, pruned)) => {
+            return Some(successful_attempt(core, started_at, is_extra, name, &summary, pruned));
         }
         Err(ScheduledBackupError::Forked) => return None,
         Err(ScheduledBackupError::Stopped) => {
@@ -269,6 +259,38 @@ async fn attempt_backup<'a>(
     tracing::warn!(problem, "a scheduled backup failed; it will be tried again");
     core.monitoring.metrics.backup_ran(false);
     Some(BackupAttemptOutcome::Failed { at: core.commit.admission.cluster_time(), problem })
+}
+
+/// Logs and counts a backup that was read back, and returns the result to record.
+pub(super) fn successful_attempt(
+    core: &NodeCore,
+    started_at: UnixMillis,
+    is_extra: bool,
+    name: String,
+    summary: &VerifiedBackup,
+    BackupPruningOutcome { deleted, problem }: BackupPruningOutcome,
+) -> BackupAttemptOutcome {
+    let (bytes, header) = (summary.bytes, &summary.preamble.header);
+    let (index, seal_epoch) = (LogIndex(header.index), Some(SealEpoch(header.seal_epoch)));
+    tracing::info!(bytes, %index, deleted = deleted.len(), "a scheduled backup is complete");
+    if let Some(problem) = &problem {
+        tracing::warn!(problem, "older scheduled backups were not deleted");
+    }
+    core.monitoring.metrics.backup_ran(true);
+    let backup = LastBackup { started_at, name, bytes, seal_epoch };
+    let deletion_problem = problem.unwrap_or_default();
+    let timeline = header.branch().to_owned();
+    let unerased = header.unerased.as_ref().map_or_else(String::new, ToString::to_string);
+    BackupAttemptOutcome::Succeeded {
+        backup,
+        index,
+        timeline,
+        unerased,
+        has_replaced_secrets: header.has_replaced_secrets,
+        is_extra,
+        deleted,
+        deletion_problem,
+    }
 }
 
 /// Creates a scheduled backup, then deletes those that the retention no longer covers. Checks the
@@ -311,7 +333,7 @@ async fn back_up_and_prune<'a>(
 
 /// Surveys the backup location. If it finds a fork, records it and returns the outer error. The
 /// inner error explains why a fork can't be ruled out.
-async fn survey_and_record_fork(
+pub(super) async fn survey_and_record_fork(
     core: &Arc<NodeCore>,
     timeline: &OwnTimeline,
     scope: SurveyScope,
@@ -330,11 +352,12 @@ async fn survey_and_record_fork(
 
 /// Writes a new backup to the backup location, and reads it back. Returns its file name and
 /// summary. Deletes it if it can't be read back.
-async fn write_and_verify_backup(
+pub(super) async fn write_and_verify_backup(
     core: &Arc<NodeCore>,
     timeline: &OwnTimeline,
     name_prefix: &str,
 ) -> Result<(String, VerifiedBackup), ScheduledBackupError> {
+    let _writing = core.commit.backup_location.begin_write(core);
     let archive = &timeline.location;
     let random = random_u64().to_be_bytes();
     let random = *random.first_chunk().expect("eight bytes have a first four");
@@ -376,7 +399,7 @@ fn backup_stream(
 
 /// Commits the result of a backup attempt. Returns `false` if the commit was superseded too often.
 /// A node that was sealed meanwhile records nothing, so the next leader finds the backup still due.
-async fn record_backup_result(
+pub(super) async fn record_backup_result(
     core: &NodeCore,
     schedule_set_at: UnixMillis,
     run: &BackupAttemptOutcome,

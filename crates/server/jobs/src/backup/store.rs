@@ -28,6 +28,8 @@ pub struct SharedBackupLocation {
     timeline: Mutex<Option<Arc<OwnTimeline>>>,
     /// Held while the leader deletes files that the recorded restore chain still refers to.
     pub(super) pruning: tokio::sync::Mutex<()>,
+    /// Held from the start of a backup until its result is recorded.
+    pub(super) backing_up: tokio::sync::Mutex<()>,
 }
 
 /// This cluster's timeline in the backup location, and what this node has learned about its files.
@@ -50,7 +52,7 @@ pub(super) struct OwnTimeline {
     cluster_id: String,
     /// The cluster's current history, which began at `init` or the last restore. Its backups and
     /// segments carry this id.
-    history_id: String,
+    pub(super) history_id: String,
     /// The cluster's key that verifies the signatures of its backups and log segments.
     public_key: [u8; 32],
     /// Whether the backup location overwrites an existing file instead of refusing the write. If

@@ -2,6 +2,7 @@
 //! disk.
 
 use strongroom_base::{SealEpoch, UnixMillis};
+use strongroom_model::DestructionObstacle;
 
 use super::audit_sample::AuditSample;
 
@@ -67,6 +68,10 @@ pub struct BackupSample {
     pub keeps_too_many: bool,
     /// Whether the newest scheduled backup may still contain deleted key material.
     pub is_unerased: bool,
+    /// What keeps deleted key material from counting as destroyed.
+    pub destruction_obstacle: Option<DestructionObstacle>,
+    /// Whether the announced day of a destruction could not be kept.
+    pub is_destruction_postponed: bool,
     /// The highest seal epoch of any backup, or with continuous backup that of the last scheduled
     /// one. The outer `None` means that it is not known yet.
     pub saved_seal_epoch: Option<Option<SealEpoch>>,

@@ -89,6 +89,10 @@ kinds! {
     DeletedKeys = "deleted_keys",
     /// The cluster has more records of deleted keys than its limit, and may drop none of them.
     DeletedKeysLimit = "deleted_keys_limit",
+    /// The destruction of deleted key material can't be recorded.
+    DestructionBlocked = "destruction_blocked",
+    /// The announced day of a destruction could not be kept.
+    DestructionPostponed = "destruction_postponed",
     /// The audit log will fill the disk.
     DiskFilling = "disk_filling",
     /// The free disk space can't be measured.

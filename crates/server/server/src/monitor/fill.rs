@@ -223,6 +223,10 @@ fn update_storage_gauges(core: &NodeCore, metrics: &NodeMetrics, gauges: &Scrape
         .set(audit.full_in_ms.map_or(f64::INFINITY, |ms| ms_to_seconds(saturating_i64(ms))));
     gauges.backup_failures.set(backups.failures.into());
     gauges.backup_due.set(ms_to_seconds(saturating_i64(backups.due.0)));
+    for obstacle in strongroom_model::DestructionObstacle::ALL {
+        let holds = backups.destruction_obstacle == Some(obstacle);
+        gauges.destruction_obstacle.with_label_values(&[obstacle.name()]).set(holds.into());
+    }
     let exposure = strongroom_jobs::backup::exposure::current_exposure(core);
     gauges
         .backup_missing_versions

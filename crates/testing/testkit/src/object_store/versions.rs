@@ -81,11 +81,16 @@ impl FakeStoreState {
 /// Responds to `GetBucketVersioning`.
 pub(super) fn versioning(content: &FakeStoreState) -> FakeStoreResponse {
     let status = if content.old_versions.is_some() { "<Status>Enabled</Status>" } else { "" };
-    Response::new(Full::from(format!("<VersioningConfiguration>{status}</VersioningConfiguration>")))
+    Response::new(Full::from(format!(
+        "<VersioningConfiguration>{status}</VersioningConfiguration>"
+    )))
 }
 
 /// Responds to `ListMultipartUploads`. Like MinIO, it finds nothing by a prefix.
-pub(super) fn list_uploads(content: &FakeStoreState, asked: &FakeStoreRequest) -> FakeStoreResponse {
+pub(super) fn list_uploads(
+    content: &FakeStoreState,
+    asked: &FakeStoreRequest,
+) -> FakeStoreResponse {
     let bucket = format!("{}/", asked.name);
     let names = content.uploads.keys().map(|id| &content.upload_names[id]);
     let uploads: String = names

@@ -4,6 +4,7 @@ mod certificates;
 pub(crate) mod damage;
 mod defaults;
 mod destroyed_keys;
+mod destruction;
 mod exposure;
 mod forks;
 mod gaps;

@@ -35,7 +35,7 @@ In a directory or an object store, the backup gets a name with a timestamp, unle
 .srb. It is read back before the command succeeds, and never replaces another backup there.
 
 A backup still contains keys and other data that you delete later, so deleted keys can be
-restored from it. To destroy a key permanently, also delete the old backups.
+restored from it. The certificate of a key's destruction counts such backups.
 
 Examples:
   strongroom backup create /backup

@@ -153,6 +153,9 @@ pub(super) fn deletion_rows(deletions: &[KeyDeletion]) -> Vec<(&'static str, Str
         };
         rows.push(("deleted", format!("{}: {what}", time_text(deletion.deleted_ms))));
         rows.push(("destroyed", destruction_text(deletion)));
+        if !deletion.obstacle.is_empty() {
+            rows.push(("held up", deletion.obstacle.clone()));
+        }
         rows.extend(
             deletion.destruction.as_ref().map(|found| ("not checked", unchecked_text(found))),
         );
@@ -283,6 +286,8 @@ pub(super) struct DeletionView<'a> {
     deleted_ms: u64,
     expected_destruction_ms: u64,
     postponed_from_ms: u64,
+    /// What prevents the destruction. Empty if nothing is known to.
+    obstacle: &'a str,
     destroyed_ms: u64,
     /// `None` until the material is destroyed.
     unchecked_copies: Option<UncheckedCopiesView>,
@@ -315,6 +320,7 @@ impl<'a> From<&'a KeyDeletion> for DeletionView<'a> {
             deleted_ms: deletion.deleted_ms,
             expected_destruction_ms: deletion.expected_destruction_ms,
             postponed_from_ms: deletion.postponed_from_ms,
+            obstacle: &deletion.obstacle,
             destroyed_ms: destruction.map_or(0, |destruction| destruction.destroyed_ms),
             unchecked_copies: destruction.map(|destruction| UncheckedCopiesView {
                 manual_backups: destruction.manual_backups,

@@ -277,6 +277,10 @@ pub(super) fn schedule_response(
             vanished_restore_points: progress.findings.vanished_restore_points,
             other_writer: progress.findings.other_writer.clone(),
             hold_awaits_segment: progress.hold_awaits_segment,
+            destruction_obstacle: (runs.destruction.hold.as_ref())
+                .map(model::DestructionHold::full_description)
+                .unwrap_or_default(),
+            purge: runs.purge.as_ref().map(strongroom_jobs::backup::purge_message),
         }),
         ..Default::default()
     }

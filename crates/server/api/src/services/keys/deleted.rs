@@ -13,7 +13,7 @@ use strongroom_jobs::{
 };
 use strongroom_model::{
     self as model, DecisionContext, DeletedKey, DeletedKeyId, DeletedKeyListing, DeletedKeySearch,
-    DeletedKeyVerdict, EventProof, KeyReference, ReadError, Refusal, RowTable,
+    DeletedKeyVerdict, DestructionStatus, EventProof, KeyReference, ReadError, Refusal, RowTable,
 };
 use strongroom_node::{
     commit::{
@@ -57,13 +57,15 @@ impl KeysService {
             if_allowed(DeletedKeySearch::new(ctx, by, &filter), |search| {
                 let scan =
                     TablePageScan { table: RowTable::DeletedKeys, after: after.as_deref(), limit };
-                let mut unchecked = 0;
+                let (status, mut unchecked) = (DestructionStatus::read(ctx)?, 0);
                 let page = scan.run(&searched, |row| {
                     let Some(id) = DeletedKeyId::from_row_id(row.as_bytes()) else {
                         return Ok(None);
                     };
                     Ok(match search.check(id)? {
-                        DeletedKeyVerdict::Matches(listing) => Some(deletion_message(ctx, listing)),
+                        DeletedKeyVerdict::Matches(listing) => {
+                            Some(deletion_message(ctx, &status, listing))
+                        }
                         DeletedKeyVerdict::LeftOut => None,
                         DeletedKeyVerdict::Unchecked => {
                             unchecked += 1;
@@ -96,7 +98,8 @@ impl KeysService {
         let mut deletions = read(core, &caller, OPERATION, Some(&key), |ctx, by| {
             let ids = record_ids(core, key.local_key_id(ctx.cluster))?;
             let listings = model::describe_deleted_key(ctx, by, OPERATION, &key, &ids)?;
-            let message = |listing| deletion_message(ctx, listing);
+            let status = DestructionStatus::read(ctx)?;
+            let message = |listing| deletion_message(ctx, &status, listing);
             Ok(listings.map(|listings| listings.into_iter().map(message).collect::<Vec<_>>()))
         })
         .await?;
@@ -227,7 +230,11 @@ fn receipt(proof: &EventProof, sign: impl Fn(Checkpoint) -> String) -> Option<Au
     Some(AuditReceipt { entry, sequence, path, checkpoint: sign(Checkpoint { size, root }) })
 }
 
-fn deletion_message(ctx: &DecisionContext<'_>, listing: DeletedKeyListing) -> v1::KeyDeletion {
+fn deletion_message(
+    ctx: &DecisionContext<'_>,
+    status: &DestructionStatus,
+    listing: DeletedKeyListing,
+) -> v1::KeyDeletion {
     let DeletedKeyListing { record, aliases, hides_aliases, tags } = listing;
     let (key, millis) = (&record.key, |time: Option<UnixMillis>| time.map_or(0, |time| time.0));
     let waiting =
@@ -250,6 +257,7 @@ fn deletion_message(ctx: &DecisionContext<'_>, listing: DeletedKeyListing) -> v1
         deleted_ms: record.deleted_at.0,
         expected_destruction_ms: millis(waiting.expected_at),
         postponed_from_ms: millis(waiting.postponed_from),
+        obstacle: status.hold_on(waiting).map_or("", |hold| hold.obstacle.description()).to_owned(),
         destruction: record.destruction.map(|destruction| v1::KeyDestruction {
             destroyed_ms: destruction.recorded_at.0,
             checked_location: destruction.checked_location,

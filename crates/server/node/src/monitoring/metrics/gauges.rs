@@ -112,6 +112,8 @@ pub struct ScrapeGauges {
     pub backup_missing_versions: IntGauge,
     /// When the oldest key version that is in no backup was created, in Unix seconds.
     pub backup_missing_since: Gauge,
+    /// 1 for what keeps deleted key material from counting as destroyed.
+    pub destruction_obstacle: IntGaugeVec,
     /// The number of rows that are still encrypted under older barrier epochs.
     pub rewrite_left: IntGauge,
     /// 1 while this node's files may still contain deleted key material, in encrypted form.
@@ -339,6 +341,11 @@ impl ScrapeGauges {
             backup_missing_since: r.seconds(
                 "strongroom_backup_missing_since_timestamp_seconds",
                 "When the oldest key version in no backup was created, Unix time; 0: none is known",
+            ),
+            destruction_obstacle: r.gauges(
+                "strongroom_destruction_obstacle",
+                "1 for what keeps deleted key material from counting as destroyed",
+                &["cause"],
             ),
             rewrite_left: r.gauge(
                 "strongroom_rewrite_left_rows",

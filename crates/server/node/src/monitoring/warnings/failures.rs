@@ -60,6 +60,12 @@ pub(super) const FAILURES: &[(Kind, u64, &str, &str)] = &[
         COMMIT_FAILURE_ADVICE,
     ),
     (
+        Kind::DestructionBlocked,
+        QUICK_RETRY_SECONDS,
+        "it can't announce or record the destruction of deleted keys",
+        COMMIT_FAILURE_ADVICE,
+    ),
+    (
         Kind::BackupFailing,
         90,
         "the result of a scheduled backup can't be recorded",

@@ -158,7 +158,8 @@ mod extended {
         // The first is recorded as `CreateServiceKey`. Only a node of another region can send the second.
         // The third always waits for a second person, so the intruder can only ask for it. The
         // fourth changes only a cluster that was migrated. No command sends the fifth, which the
-        // scenarios of `transit` undo. The sixth only asks for an approval.
+        // scenarios of `transit` undo. The sixth only asks for an approval. Nothing can undo
+        // the seventh.
         let expected = [
             Operation::GetServiceKey,
             Operation::SynchronizeMultiRegionKey,
@@ -166,6 +167,7 @@ mod extended {
             Operation::AcceptMigration,
             Operation::ConfigureKey,
             Operation::RequestPlan,
+            Operation::PurgeBackups,
         ];
         assert_eq!(Vec::from_iter(missing.copied()), expected);
         stage.finish().await;

@@ -1,4 +1,4 @@
-//! The recipe in `docs/backup.md` leaves no byte of deleted material.
+//! A backup has no byte of material that was deleted before it, or its header says so.
 
 use strongroom_testkit::scan::CanaryScanner;
 

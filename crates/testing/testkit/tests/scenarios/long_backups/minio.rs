@@ -89,7 +89,50 @@ async fn backups_go_into_a_bucket_with_object_lock_and_a_self_signed_certificate
     .await;
     damaged_segments_are_named(&cluster, &shell, &client, &place.replace("/kms/", "/continuous/"))
         .await;
+    cluster.node(1).unseal(cluster.init_secrets().threshold_shares()).await.unwrap();
+    destruction_waits_for_old_versions(&cluster, &shell, &client, &place).await;
     cluster.finish().await.unwrap();
+}
+
+/// Purges a bucket with versions, and then removes the old versions as a lifecycle rule would.
+async fn destruction_waits_for_old_versions(
+    cluster: &Cluster,
+    shell: &CliRunner<'_>,
+    client: &AwsClient,
+    place: &str,
+) {
+    client.s3("PUT", "/versioned", &[], "").await.unwrap();
+    let enabled = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+    upload(client, "/versioned?versioning=", enabled.as_bytes()).await;
+    let place = place.replace("//locked/", "//versioned/");
+    shell.expect_output(&format!("backup schedule set {place} --continuous"), 0, "has a backup");
+    let json = |line: &str| shell.run_json(&Vec::from_iter(line.split(' '))).unwrap().output;
+    let key = json("key create --origin external")["key_metadata"]["key_id"].take();
+    let key = key.as_str().unwrap();
+    fs::write(cluster.folder().join("material"), [0xa7; 32]).unwrap();
+    shell.expect_output(&format!("key import {key} material"), 0, "");
+    shell.expect_output(&format!("key delete-material {key}"), 0, "");
+    shell.expect_output(&format!("backup purge {key} --yes"), 3, "rules decide the date");
+
+    let send = async |method: &str, path: &str| {
+        client.s3(method, path, &[], "").await.unwrap().text().await.unwrap()
+    };
+    let field = |xml: &str, name: &str| {
+        let (_, rest) = xml.split_once(&format!("<{name}>")).unwrap();
+        rest.split_once('<').unwrap().0.to_owned()
+    };
+    let upload_id = field(&send("POST", "/versioned/kms/killed.srb?uploads=").await, "UploadId");
+    let listing = send("GET", "/versioned?versions=").await;
+    let versions = listing.split("<Version>").skip(1);
+    let old = Vec::from_iter(versions.filter(|version| field(version, "IsLatest") == "false"));
+    assert!(old.iter().any(|version| field(version, "Key").ends_with(".srb")), "{listing}");
+    for version in old {
+        let (name, id) = (field(version, "Key"), field(version, "VersionId"));
+        send("DELETE", &format!("/versioned/{name}?versionId={id}")).await;
+    }
+    shell.expect_output(&format!("backup purge {key} --yes"), 3, "killed.srb");
+    send("DELETE", &format!("/versioned/kms/killed.srb?uploadId={upload_id}")).await;
+    shell.expect_output(&format!("backup purge {key} --yes"), 0, "It is destroyed");
 }
 
 /// A bucket with Object Lock requires a checksum.

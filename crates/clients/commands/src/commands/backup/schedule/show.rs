@@ -78,6 +78,10 @@ struct BackupScheduleView<'a> {
     /// The id of another timeline that has advanced. Empty if there is none, or if it was
     /// acknowledged.
     other_writer: &'a str,
+    /// What keeps deleted key material from counting as destroyed. Empty if nothing does.
+    destruction_obstacle: &'a str,
+    /// Why the latest purge failed. Empty if it did not.
+    purge_problem: &'a str,
 }
 
 pub(super) fn print_backup_schedule(
@@ -124,6 +128,8 @@ pub(super) fn print_backup_schedule(
             oldest_ms: backups.oldest_ms,
             vanished_restore_points: backups.vanished_restore_points,
             other_writer: &backups.other_writer,
+            destruction_obstacle: &backups.destruction_obstacle,
+            purge_problem: backups.purge.as_ref().map_or("", |purge| &purge.problem),
         });
     }
     let cell = |text: String| output.cell(text, CellTone::Plain);
@@ -168,6 +174,14 @@ fn location_rows(
     let oldest = unless_zero(backups.oldest_ms, time_text(backups.oldest_ms));
     let vanished = backups.vanished_restore_points;
     let vanished = unless_zero(vanished, vanished.to_string());
+    let purge = backups.purge.as_ref().map_or_else(String::new, |purge| {
+        let result = match (purge.finished, purge.problem.as_str()) {
+            (false, _) => "in progress".to_owned(),
+            (true, "") => format!("deleted {} backups", purge.deleted_backups),
+            (true, problem) => format!("failed, because {problem}"),
+        };
+        format!("{}: {result}", time_text(purge.requested_ms))
+    });
     let rows = [
         ("problem", if schedule.continuous() { "" } else { &backups.log_problem }, CellTone::Bad),
         ("last problem, now over", &backups.mended_problem, CellTone::Plain),
@@ -177,6 +191,8 @@ fn location_rows(
         ("also written", &backups.other_writer, CellTone::Bad),
         ("oldest restore point", &oldest, CellTone::Plain),
         ("vanished restore points", &vanished, CellTone::Bad),
+        ("deleted keys stay", &backups.destruction_obstacle, CellTone::Warning),
+        ("last purge", &purge, CellTone::Plain),
     ];
     let shown = rows.into_iter().filter(|(_, text, _)| !text.is_empty());
     shown.map(|(title, text, tone)| (title, output.cell(text, tone))).collect()

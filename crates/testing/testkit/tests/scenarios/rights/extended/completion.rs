@@ -31,9 +31,10 @@ async fn every_change_that_can_be_completed_makes_the_round_trip() {
 
     let pending = async || site.call(ListPendingChangesRequest::default()).await.unwrap().changes;
     // The first needs an upgraded cluster, and the scenario `event_names` completes it. The second
-    // needs imported material.
-    let mut completed =
-        BTreeSet::from(["AcceptMigration", "DeleteImportedKeyMaterial"].map(str::to_owned));
+    // needs imported material. The scenario `continuous_backup::destruction` completes the third.
+    let mut completed = BTreeSet::from(
+        ["AcceptMigration", "DeleteImportedKeyMaterial", "PurgeBackups"].map(str::to_owned),
+    );
     for line in requests.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let (method, request) = line.split_once(' ').unwrap();
         let Err(status) = site.root.call(method, request.parse().unwrap()).await else {

@@ -1,0 +1,77 @@
+//! Finds what a purge would give up, for the person who asks and for the approver.
+
+use std::collections::BTreeSet;
+
+use anyhow::Context as _;
+use strongroom_base::{KeyId, UnixMillis};
+use strongroom_model::{self as model, DeletionQueue, PURGE_LISTED_KEYS_MAX, PurgeBackups};
+use strongroom_node::{commit::internal_transactions, core::NodeCore};
+use strongroom_store_proto::store::BackupPurge;
+use strongroom_wire::v1;
+
+use super::{deletions_of_key, last_material_deletion};
+use crate::{backup::oldest_restore_point_ms, deleted_keys::queue_page};
+
+/// The number of waiting deletions that are listed at a time.
+const QUEUE_PAGE: usize = 4_096;
+
+/// Returns the request for a purge for `key`, and its description, which also says how the latest
+/// purge went. Blocks on the disk.
+///
+/// # Errors
+///
+/// Fails if the state can't be read, or the node is sealed.
+pub fn preview_purge(
+    core: &NodeCore,
+    key: KeyId,
+) -> anyhow::Result<(PurgeBackups, v1::PurgeBackupsResponse)> {
+    // Read this first: a deletion that the listing misses then makes the purge fail.
+    let last_deletion = last_material_deletion(core)?;
+    let (mut other_keys, mut after) = (BTreeSet::new(), None);
+    loop {
+        let queue = DeletionQueue::AwaitsDestruction;
+        let page = queue_page(&core.replica.state.latest(), queue, after, QUEUE_PAGE)?;
+        let Some(last) = page.last() else { break };
+        after = Some(*last);
+        other_keys.extend(page.iter().map(|deletion| deletion.id.key));
+    }
+    other_keys.remove(&key);
+
+    let secrets = core.lifecycle.secrets().context("the node is sealed")?;
+    internal_transactions::decide_on(core, &secrets, |ctx| {
+        let runs = model::scheduled_backups(ctx)?.map(|scheduled| scheduled.runs);
+        let runs = runs.unwrap_or_default();
+        let oldest_ms = oldest_restore_point_ms(&runs);
+        let records = deletions_of_key(core, ctx, key)?;
+        let mut waiting = records.iter().filter(|record| record.destruction.is_none());
+        let is_waiting = waiting.clone().next().is_some();
+        let hold = waiting.find_map(|record| runs.destruction.hold_on(record.progress));
+        let listed = other_keys.iter().take(PURGE_LISTED_KEYS_MAX);
+        let response = v1::PurgeBackupsResponse {
+            waiting: is_waiting,
+            destroyed: !is_waiting && !records.is_empty(),
+            oldest_ms: oldest_ms.unwrap_or(0),
+            other_key_ids: listed.map(ToString::to_string).collect(),
+            other_key_count: other_keys.len() as u64,
+            latest: runs.purge.as_ref().map(purge_message),
+            obstacle: hold.map(model::DestructionHold::full_description).unwrap_or_default(),
+        };
+        let oldest_restore_point = oldest_ms.map(UnixMillis);
+        let request =
+            PurgeBackups { key, is_waiting, other_keys, last_deletion, oldest_restore_point };
+        Ok((request, response))
+    })
+}
+
+/// Converts a stored purge to its gRPC message.
+#[must_use]
+pub fn purge_message(purge: &BackupPurge) -> v1::BackupPurge {
+    let key = purge.key_id.as_slice().try_into().map(KeyId::from_bytes);
+    v1::BackupPurge {
+        key_id: key.map(|key| key.to_string()).unwrap_or_default(),
+        requested_ms: purge.requested_ms,
+        finished: purge.finished,
+        deleted_backups: purge.deleted_backups,
+        problem: purge.problem.clone(),
+    }
+}
