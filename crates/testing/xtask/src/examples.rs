@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// The files in `examples` that users need.
-pub(crate) const FILES: [&str; 11] = [
+pub(crate) const FILES: [&str; 15] = [
     "go/go.mod",
     "go/records.go",
     "node/package.json",
@@ -24,12 +24,17 @@ pub(crate) const FILES: [&str; 11] = [
     "rust/Cargo.toml",
     "rust/src/main.rs",
     "spark/StrongroomKmsClient.java",
+    "tenants/cluster.toml",
+    "tenants/policy.json",
+    "tenants/requirements.txt",
+    "tenants/service.py",
     "terraform/main.tf",
     "terraform/provider.tf",
 ];
 
 const INSTALL_MYPY: &str = "python3 -m venv . && bin/pip install --quiet \
-    mypy==2.5.0 'boto3-stubs[kms]==1.43.127' cryptography==51.0.1";
+    mypy==2.5.0 'boto3-stubs[kms]==1.43.127' cryptography==51.0.1 pyjwt==2.16.0 \
+    aws-encryption-sdk==4.0.7";
 const INSTALL_ESLINT: &str = "npm install --silent --ignore-scripts --no-audit --prefix . \
     eslint@10 @eslint/js@10 globals@17 typescript@7 @types/node@26 @aws-sdk/client-kms@3.1205.0";
 const ESLINT_CONFIG: &str = "import js from '@eslint/js'; export default [js.configs.recommended];";
@@ -42,6 +47,12 @@ pub(crate) fn check(steps: &mut StepRunner) {
             install("mypy", INSTALL_MYPY),
             "python/records.py",
             "bin/mypy --strict records.py".to_owned(),
+        ),
+        (
+            "types of the service for tenants",
+            install("mypy", INSTALL_MYPY),
+            "tenants/service.py",
+            "bin/mypy --strict service.py".to_owned(),
         ),
         (
             "types of the emulator's benchmark",

@@ -178,6 +178,7 @@ impl DevDirectory {
              [listen]\nclient = \"{listen}\"\npeer = \"{peer}\"\nmonitor = \"{monitor}\"\n\
              [tls]\n\
              certificate = \"tls/node-1.pem\"\nkey = \"tls/node-1-key.pem\"\nca = \"tls/ca.pem\"\n\
+             [backup]\ndirectory = \"backups\"\n\
              [transit]\nenabled = true\n\
              [log]\nlevel = {}\n{emulator_settings}",
             toml::Value::from(args.log_level.as_str())

@@ -1,5 +1,7 @@
 //! The README's program and the pages for developers, with the output that they show.
 
+mod tenants;
+
 use std::path::Path;
 
 use strongroom_testkit::{node_js, server_binary, skip_without};

@@ -200,9 +200,10 @@ pub(crate) const ALL: &[LongTest] = &[
     },
     LongTest {
         name: "examples",
-        minutes: 3,
+        minutes: 6,
         affected_by: &[
             "examples",
+            "docs/tenant-keys.md",
             "README.md",
             "docs/quickstart.md",
             "docs/examples.md",
