@@ -26,7 +26,7 @@ pub struct PendingChangeDescription {
 }
 
 /// Returns the value of the change's part with this name, or an empty string if it has none.
-fn part<'a>(change: &'a PendingChange, name: &str) -> &'a str {
+pub(crate) fn part<'a>(change: &'a PendingChange, name: &str) -> &'a str {
     change.parts.iter().find(|part| part.name == name).map_or("", |part| &part.value)
 }
 

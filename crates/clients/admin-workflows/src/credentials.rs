@@ -158,12 +158,67 @@ async fn revoke_sessions<C: Calls>(calls: &C, user: &User) -> bool {
     calls.call(request).await.is_ok()
 }
 
+/// What [`revoke_tokens`] revoked.
+pub struct RevokedTokens {
+    pub token_ids: Vec<String>,
+    /// If false, sessions that the user began may still be valid.
+    pub has_ended_sessions: bool,
+    /// Whether the user has got another such token meanwhile, for example by renewing one.
+    pub has_new_token: bool,
+}
+
+/// Revokes a user's tokens, or those with the fixed role `role`. It also ends every session that the
+/// user began, because a session does not know which credential began it.
+///
+/// # Errors
+///
+/// Fails if a token can't be revoked, or if the user has none with that role.
+pub async fn revoke_tokens<C: Calls>(
+    calls: &C,
+    user: &User,
+    role: Option<Role>,
+) -> Result<RevokedTokens, C::Error> {
+    let list = async || -> Result<Vec<String>, C::Error> {
+        let mut all = tokens(calls, user).await?;
+        all.retain(|token| role.is_none_or(|role| token.role() == role));
+        Ok(all.into_iter().map(|token| token.token_id).collect())
+    };
+    let revoke = |id: &String| {
+        calls.call(RevokeTokenRequest {
+            target: Some(revoke_token_request::Target::TokenId(id.clone())),
+        })
+    };
+    let token_ids = list().await?;
+    if token_ids.is_empty() && role.is_some() {
+        return Err(C::refusal(format!(
+            "{0} has no such token, so nothing was changed: see `strongroom user credentials {0}`",
+            user.principal_name
+        )));
+    }
+    // The sessions end after the tokens, which could otherwise begin new ones. But the caller's own
+    // token must go last.
+    let own = calls.call(WhoAmIRequest {}).await?.token_id;
+    for id in token_ids.iter().filter(|id| **id != own) {
+        revoke(id).await?;
+    }
+    let has_new_token = list().await?.iter().any(|id| !token_ids.contains(id));
+    let has_ended_sessions = revoke_sessions(calls, user).await;
+    if token_ids.contains(&own) {
+        revoke(&own).await?;
+    }
+    Ok(RevokedTokens { token_ids, has_ended_sessions, has_new_token })
+}
+
+/// The warning if the sessions that a user began could not be ended.
+pub const SESSIONS_NOT_ENDED: &str = "The user's sessions were not ended: run `strongroom user \
+    revoke-sessions USER`, or `strongroom role revoke-sessions ROLE`.";
+
 /// What [`revoke_all`] revoked, and what it could not revoke.
 pub struct RevokedCredentials {
     /// The number of credentials revoked: tokens, access keys, and the certificate login.
     pub credentials: usize,
     /// If false, sessions that the user began may still be valid.
-    has_ended_sessions: bool,
+    pub has_ended_sessions: bool,
     /// If false, the user's certificates would work again if certificate login were turned back on.
     has_revoked_certificates: bool,
 }
@@ -174,7 +229,7 @@ impl RevokedCredentials {
     pub fn warning(&self) -> Option<String> {
         let mut warnings = Vec::new();
         if !self.has_ended_sessions {
-            warnings.push("The user's sessions were not ended: run `strongroom user revoke-sessions USER`, or `strongroom role revoke-sessions ROLE`.");
+            warnings.push(SESSIONS_NOT_ENDED);
         }
         if !self.has_revoked_certificates {
             warnings.push("The user's certificates were not revoked, but their login is off. Before you turn it on again, have an administrator run `strongroom certificate revoke`.");

@@ -5,7 +5,16 @@
 
 use std::collections::BTreeSet;
 
-use crate::{Calls, names::find_principal, optional::Optional, plans::Plan, v1::*};
+use strongroom_policy::{Action, ActionResourceType};
+
+use crate::{
+    Calls,
+    names::find_principal,
+    optional::Optional,
+    plans::Plan,
+    removal::{EndState, Holders, KeyAccess, holder_of},
+    v1::*,
+};
 
 /// Describes the grants of one grantee on one key. An empty field matches every grant.
 pub struct GrantSelection {
@@ -29,6 +38,13 @@ impl GrantSelection {
         self.operations.is_empty() || self.operations.iter().any(|it| is_named(operation, it))
     }
 
+    /// Whether the selection says what the grantee must no longer do, and not which grants must go.
+    fn names_end_state(&self) -> bool {
+        self.name.is_empty()
+            && self.retiring_principal.is_empty()
+            && self.constraints.encryption_context_equals.is_empty()
+    }
+
     fn matches(&self, grant: &GrantListEntry) -> bool {
         let retiring =
             [grant.retiring_principal.clone(), crate::names::principal(&grant.retiring_principal)];
@@ -47,51 +63,66 @@ fn is_named(operation: &str, text: &str) -> bool {
 
 /// The result of [`revoke_selected`].
 pub struct RevokedGrants {
-    /// The grantee's ARN, or the name of a service.
-    pub grantee: String,
-    /// The operations that were taken away.
+    /// The operations that were taken away. Empty if no grant matched.
     pub operations: BTreeSet<String>,
+    /// The state that the selection names. `None` if it names particular grants, or a grantee that
+    /// is no user or role.
+    pub end_state: Option<EndState>,
 }
 
-/// Takes the selected operations out of the selected grants.
+/// Takes the selected operations out of the selected grants. If the selection names an end state, no
+/// grant needs to match, so that the call can be repeated until that state is reached.
 ///
 /// # Errors
 ///
-/// Fails before it revokes anything if no grant matches, if one of the operations is in no matching
-/// grant, or if a narrower grant can't be created.
+/// Fails before it revokes anything if the grantee or an operation does not exist, if particular
+/// grants are named and missing, or if a narrower grant can't be created.
 pub async fn revoke_selected<C: Calls>(
     calls: &C,
     selection: &GrantSelection,
 ) -> Result<RevokedGrants, C::Error> {
     let GrantSelection { key_id, grantee, .. } = selection;
     let mut grants = list_of_grantee(calls, key_id, grantee).await?;
-    let all_operations = BTreeSet::from_iter(grants.iter().flat_map(|it| it.operations.clone()));
+    let refuse = |problem: String| {
+        C::refusal(format!(
+            "{problem}, so nothing was changed. `strongroom key users {key_id}` shows who can use \
+             the key, and why"
+        ))
+    };
+    let mut actions = BTreeSet::new();
+    for text in &selection.operations {
+        let action = Action::from_name(&format!("kms:{}", text.trim_start_matches("kms:")));
+        let action = action.filter(|action| action.resource() == ActionResourceType::Key);
+        let action = action.ok_or_else(|| refuse(format!("{text} is no operation on a key")))?;
+        actions.insert(action.name().to_owned());
+    }
+    let holder = match grants.first() {
+        Some(grant) => holder_of(&grant.grantee_principal),
+        None if grantee.contains(':') => holder_of(grantee),
+        None => match find_principal(&Optional(calls), grantee).await {
+            Ok(None) if !grantee.contains('.') => {
+                return Err(refuse(format!("there is no user or role {grantee}")));
+            }
+            // A service's name has a dot.
+            Ok(None) => None,
+            Ok(Some(found)) => holder_of(&found.arn),
+            Err(_) => Some(grantee.clone()),
+        },
+    };
     grants.retain(|grant| selection.matches(grant));
     let granted = grants.iter().flat_map(|grant| &grant.operations);
     let operations = BTreeSet::from_iter(granted.filter(|it| selection.takes(it)).cloned());
-    let missing =
-        selection.operations.iter().find(|text| !operations.iter().any(|it| is_named(it, text)));
-    let Some(first) = grants.first().filter(|_| missing.is_none()) else {
-        let problem = match missing {
-            _ if all_operations.is_empty() => {
-                let is_unknown = !grantee.contains([':', '.'])
-                    && matches!(find_principal(&Optional(calls), grantee).await, Ok(None));
-                match is_unknown {
-                    true => format!("there is no user or role {grantee}"),
-                    false => format!("{grantee} has no grant on this key"),
-                }
-            }
-            Some(text) if !all_operations.iter().any(|it| is_named(it, text)) => {
-                let granted = Vec::from_iter(all_operations).join(", ");
-                format!("the grants of {grantee} on this key have {granted}, but not {text}")
-            }
-            _ => format!("no grant of {grantee} on this key matches these options"),
-        };
-        return Err(C::refusal(format!(
-            "{problem}, so nothing was changed. `strongroom key users {key_id}` shows who can use \
-             the key, and why"
-        )));
-    };
+    let end_state = holder.filter(|_| selection.names_end_state()).map(|holder| {
+        EndState::NoAccess(KeyAccess {
+            key_id: key_id.clone(),
+            holders: Holders::One(holder),
+            actions: Some(actions).filter(|actions| !actions.is_empty()),
+            context: selection.constraints.encryption_context_subset.clone(),
+        })
+    });
+    if grants.is_empty() && end_state.is_none() {
+        return Err(refuse(format!("no grant of {grantee} on this key matches these options")));
+    }
 
     let mut narrower_grants = Vec::new();
     for grant in &grants {
@@ -127,7 +158,7 @@ pub async fn revoke_selected<C: Calls>(
     for request in revocations {
         run.send(calls, request).await?;
     }
-    Ok(RevokedGrants { grantee: first.grantee_principal.clone(), operations })
+    Ok(RevokedGrants { operations, end_state })
 }
 
 async fn list_of_grantee<C: Calls>(

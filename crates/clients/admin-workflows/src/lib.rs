@@ -25,7 +25,7 @@ pub mod names;
 pub mod optional;
 pub mod pages;
 pub mod plans;
-pub mod remaining_access;
+pub mod removal;
 pub mod results;
 pub mod review;
 mod search;

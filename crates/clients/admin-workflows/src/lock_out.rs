@@ -8,7 +8,7 @@ use strongroom_operations::{JournalProperty, Operation, Reason};
 use crate::{
     Calls, events,
     history::read_journal,
-    optional::{self, Optional},
+    optional::Optional,
     search::{AuditLogSearch, value},
     shell::{ShellCommand, shell_quote},
     v1::*,
@@ -182,22 +182,4 @@ pub async fn locked<C: Calls>(calls: &C) -> Result<Vec<LockedPerson>, C::Error> 
     let mut persons = crate::pages::list_all(calls, ListLockOutsRequest::default()).await?;
     persons.sort_by(|one, other| one.name.cmp(&other.name));
     Ok(persons)
-}
-
-/// Returns a warning if too few people are left who can approve changes.
-pub async fn warn_of_missing_approvers<C: Calls>(calls: &C) -> Result<Option<String>, C::Error> {
-    // The checklist takes a while, and has nothing to say if no change needs approval.
-    let rule = optional::look_up(calls, ListPendingChangesRequest {}).await?;
-    if rule.is_some_and(|rule| !rule.required) {
-        return Ok(None);
-    }
-    let risks = optional::look_up(calls, ListRisksRequest {}).await?.unwrap_or_default().risks;
-    let is_at_risk = |risk: &Risk| {
-        risk.id == strongroom_wire::APPROVERS_RISK_ID
-            && matches!(risk.state(), RiskState::Open | RiskState::Accepted)
-    };
-    Ok(risks
-        .into_iter()
-        .find(is_at_risk)
-        .map(|risk| format!("{}. To mend that, {}", risk.message, risk.advice)))
 }

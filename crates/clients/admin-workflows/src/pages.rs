@@ -31,6 +31,7 @@ page_requests! {
     ListGroupsRequest => groups: Group,
     ListIdentityProvidersRequest => providers: IdentityProvider,
     ListKeyRotationsRequest => rotations: KeyRotation,
+    ListKeyUsersRequest => users: KeyUser,
     ListKeysRequest => keys: KeyListEntry,
     ListKmipObjectsRequest => objects: KmipObject,
     ListLockOutsRequest => persons: LockedPerson,

@@ -47,6 +47,8 @@ pub struct Client {
     request_id: Option<crate::RequestId>,
     /// If set, changes go to this recorder instead of the cluster.
     pub(crate) recorder: Option<crate::ChangeRecorder>,
+    /// If set, each change that succeeds is noted here.
+    pub(crate) sent_changes: Option<crate::SentChanges>,
 }
 
 impl Client {
@@ -72,6 +74,7 @@ impl Client {
             hedge_decrypt_after: config.hedge_decrypt_after,
             request_id: None,
             recorder: None,
+            sent_changes: None,
             fail_fast: config.fail_fast,
             slow_node_timeouts: None,
         })
@@ -137,6 +140,13 @@ impl Client {
     pub fn recording(&self, recorder: &crate::ChangeRecorder) -> Self {
         let nodes = self.nodes.iter().map(|node| node.recording(recorder)).collect();
         Self { nodes, recorder: Some(recorder.clone()), ..self.clone() }
+    }
+
+    /// Returns a clone of this client that notes each successful change in `sent`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn noting_changes(&self, sent: &crate::SentChanges) -> Self {
+        Self { sent_changes: Some(sent.clone()), ..self.clone() }
     }
 
     /// Follows the audit log, starting at the event with sequence number `from_sequence`.

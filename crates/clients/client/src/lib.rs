@@ -70,9 +70,9 @@ pub use dialer::{Dialer, Windows};
 pub use error::{Error, ErrorKind, FailedAddress, reason};
 pub use import::{ImportError, Material};
 pub use node::Node;
-/// Identifiers and limits that callers share with the service.
 #[doc(hidden)]
-pub use recording::ChangeRecorder;
+pub use recording::{ChangeRecorder, SentChanges};
+/// Identifiers and limits that callers share with the service.
 pub use strongroom_base::{ClusterId, NodeId, RequestId, limits};
 /// The messages and enums of `strongroom.v1`, as its `.proto` files describe them.
 pub use strongroom_wire::v1 as proto;

@@ -5,9 +5,9 @@
 //! are not a stable API: unlike the named methods, they don't prevent a caller from sending a share
 //! to a front.
 
-use std::any::Any;
+use std::{any::Any, time::Instant};
 
-use futures::future::BoxFuture;
+use futures::{TryFutureExt as _, future::BoxFuture};
 use strongroom_wire::{AnyCall, AnyMessage, Rpc, downcast, send_unary};
 
 use crate::{
@@ -46,7 +46,12 @@ impl Client {
             return Box::pin(std::future::ready(Err(error)));
         }
         let rpc = |connection, request| send_unary(connection, request, ANSWER_BYTES_MAX);
-        Box::pin(self.call_any_node(plan, call, rpc))
+        let Some(sent) = self.sent_changes.as_ref().filter(|_| plan.changes) else {
+            return Box::pin(self.call_any_node(plan, call, rpc));
+        };
+        let (method, time) = (call.method(), Instant::now());
+        let response = self.call_any_node(plan, call, rpc);
+        Box::pin(response.inspect_ok(move |_| sent.add(method, plan.request_id, time)))
     }
 }
 

@@ -5,7 +5,7 @@ use std::{future::Future, path::Path};
 use anyhow::{Context as _, bail};
 
 use strongroom_client::{
-    Client, ClientIdentity, Config, ConfigError, Error, ErrorKind, Node, reason,
+    Client, ClientIdentity, Config, ConfigError, Error, ErrorKind, Node, SentChanges, reason,
 };
 
 use crate::{
@@ -28,6 +28,8 @@ pub struct CommandSession {
     pub client: Client,
     /// Prints the command's results, as text or as JSON.
     pub output: Output,
+    /// The changes that the client has made, until they are checked for access that remains.
+    pub(crate) sent_changes: SentChanges,
 }
 
 impl CommandSession {
@@ -48,7 +50,8 @@ impl CommandSession {
         settings: ConnectionSettings,
         environment: &Environment,
     ) -> anyhow::Result<Self> {
-        let client = build_client(&settings, environment)?;
+        let sent_changes = SentChanges::default();
+        let client = build_client(&settings, environment)?.noting_changes(&sent_changes);
         let output = Output::new(settings.format);
         // Print no warnings with JSON output, because programs read standard error as one JSON
         // document.
@@ -56,7 +59,7 @@ impl CommandSession {
         {
             eprintln!("warning: {}", printable(notice));
         }
-        Ok(Self { settings, client, output })
+        Ok(Self { settings, client, output, sent_changes })
     }
 
     /// Runs a command with this session, and returns its exit code.
@@ -76,7 +79,10 @@ pub fn with_session<F: Future<Output = anyhow::Result<u8>>>(
     environment: &Environment,
     command: impl FnOnce(CommandSession) -> F,
 ) -> anyhow::Result<u8> {
-    without_session(async { CommandSession::open(global, environment)?.run(command).await })
+    without_session(async {
+        let session = CommandSession::open(global, environment)?;
+        crate::removal::run_and_check(&session, Box::pin(session.clone().run(command))).await
+    })
 }
 
 /// Sends a request to each node in turn, skipping those that are unavailable or untrusted, and

@@ -1,51 +1,110 @@
-//! Reports the result of a command that takes access away, with whatever access remains.
+//! Runs the check after a removal of access, and prints its findings (ADR 0125).
+//!
+//! Every command that has a session gets the check without asking for it. A command calls this module
+//! only if it names an end state, or has warnings of its own in its JSON output.
+
+use std::cell::Cell;
 
 use serde::Serialize;
-use strongroom_admin_workflows::{
-    effective_access::REQUIREMENT,
-    remaining_access::{self, Removal},
+use strongroom_admin_workflows::removal::{self, EndState, Outcome, RemovalReport, SentChange};
+
+use crate::{
+    commands::EXIT_SUCCESS, connect::CommandSession, output::printable, progress::with_spinner,
+    stdio,
 };
 
-use crate::{connect::CommandSession, output::printable, progress::with_spinner};
+/// The exit code of a command that names an end state, if that is not reached or can't be checked.
+pub(crate) const EXIT_NOT_REACHED: u8 = 3;
 
-/// Prints the result `text` of a removal. Then it checks that the access is gone, and warns of each
-/// way in which it remains.
-pub(crate) async fn report_removal(
-    session: &CommandSession,
-    text: String,
-    removal: Removal<'_>,
-) -> anyhow::Result<()> {
-    report_removal_with(session, text, removal, Vec::new()).await
+tokio::task_local! {
+    /// Whether the command has succeeded without a result, and its JSON output waits for the check.
+    static HAS_EMPTY_RESULT: Cell<bool>;
 }
 
-/// Like [`report_removal`], with `warnings` that the command has found itself.
-pub(crate) async fn report_removal_with(
+/// The JSON output of a command that has no result of its own.
+#[derive(Serialize)]
+struct WarningsView<'a> {
+    /// How the access remains, or why that is not known.
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    warnings: &'a [String],
+}
+
+/// Runs a command, and then checks those of its changes that it has not checked itself.
+pub(crate) async fn run_and_check(
     session: &CommandSession,
-    text: String,
-    removal: Removal<'_>,
-    mut warnings: Vec<String>,
-) -> anyhow::Result<()> {
-    /// The JSON output of a command that takes access away.
-    #[derive(Serialize)]
-    struct RemovalView {
-        /// How the access remains, or why that is not known.
-        #[serde(skip_serializing_if = "Vec::is_empty")]
-        warnings: Vec<String>,
+    command: impl Future<Output = anyhow::Result<u8>>,
+) -> anyhow::Result<u8> {
+    let command = async { (command.await, HAS_EMPTY_RESULT.with(Cell::get)) };
+    let (result, has_empty_result) = HAS_EMPTY_RESULT.scope(Cell::new(false), command).await;
+    // A failed command can have made some changes. But with JSON, standard error is for its error.
+    if result.is_err() && session.output.is_json() {
+        return result;
     }
-    let output = session.output;
-    output.print_text(text)?;
+    let warnings = check(session, None).await.warnings();
+    if has_empty_result || !session.output.is_json() {
+        print_warnings(session, &warnings)?;
+    } else if !warnings.is_empty() {
+        // Standard output has its one document already.
+        eprintln!("{}", serde_json::to_string(&WarningsView { warnings: &warnings })?);
+    }
+    result
+}
+
+/// Leaves the JSON output of a command without a result to [`run_and_check`], which adds the warnings.
+/// Returns `false` if no check follows.
+pub(crate) fn defer_empty_result() -> bool {
+    !stdio::is_in_step() && HAS_EMPTY_RESULT.try_with(|is_deferred| is_deferred.set(true)).is_ok()
+}
+
+/// Checks the changes that the session has made since the last check, and the state that they were
+/// meant to reach.
+pub(crate) async fn check(session: &CommandSession, end_state: Option<&EndState>) -> RemovalReport {
+    // The command that runs the steps checks them all as one change.
+    if stdio::is_in_step() {
+        return RemovalReport::default();
+    }
+    let changes = session.sent_changes.take().into_iter();
+    let changes = Vec::from_iter(changes.map(|(method, request_id, sent_at)| SentChange {
+        method,
+        request_id: request_id.to_string(),
+        sent_at,
+    }));
+    if end_state.is_none() && !changes.iter().any(SentChange::may_remove_access) {
+        return RemovalReport::default();
+    }
     // The removal is in force already, so the check must not hold up the command for long.
-    let check =
-        tokio::time::timeout(session.settings.timeout, remaining_access::check(session, removal));
-    let unchecked =
-        |why| vec![format!("not checked: whether the access remains in another way: {why}")];
-    warnings.extend(match with_spinner(output, "checking what access remains", check).await {
-        Ok(Some(remaining)) => remaining,
-        Ok(None) => unchecked(format!("{REQUIREMENT}, and the right to read what was removed")),
-        Err(_) => unchecked("it took too long. See `strongroom key users KEY`".to_owned()),
-    });
-    if output.is_json() {
-        return output.json(&RemovalView { warnings });
+    let check = removal::check(session, &changes, end_state);
+    let check = tokio::time::timeout(session.settings.timeout, Box::pin(check));
+    with_spinner(session.output, "checking what access remains", check).await.unwrap_or_else(|_| {
+        RemovalReport::not_checked(end_state, "it took too long. See `strongroom key users KEY`")
+    })
+}
+
+/// Prints a report after the command's own `warnings`, and returns the exit code.
+pub(crate) fn finish(
+    session: &CommandSession,
+    report: &RemovalReport,
+    mut warnings: Vec<String>,
+) -> anyhow::Result<u8> {
+    warnings.extend(report.warnings());
+    print_warnings(session, &warnings)?;
+    let problem = match report.outcome {
+        Outcome::Reached => return Ok(EXIT_SUCCESS),
+        Outcome::Unknown => "it is not known whether the access has ended",
+        Outcome::NotReached => "the access has not ended",
+    };
+    if !session.output.is_json() {
+        eprintln!(
+            "error: {problem}. What was revoked stays revoked, and you can repeat the command"
+        );
+    }
+    Ok(EXIT_NOT_REACHED)
+}
+
+/// Prints warnings to standard error, or as the command's JSON output.
+fn print_warnings(session: &CommandSession, warnings: &[String]) -> anyhow::Result<()> {
+    if session.output.is_json() {
+        return session.output.json(&WarningsView { warnings });
     }
     warnings.iter().for_each(|warning| eprintln!("warning: {}", printable(warning)));
     Ok(())

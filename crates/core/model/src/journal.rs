@@ -8,7 +8,9 @@ mod compare;
 mod earlier_documents;
 mod entry;
 mod id;
+pub(crate) mod own_changes;
 mod properties;
+pub(crate) mod rewind;
 mod upkeep;
 mod view;
 
@@ -21,6 +23,7 @@ use self::{compare::PropertyChanges, entry::JournalEntryWriter};
 pub use self::{
     compare::compare_plain_records,
     id::{JournalEntryId, PersonTag},
+    own_changes::OwnChanges,
     upkeep::{JournalUsage, add_to_change_counter, prune_journal_rows},
     view::{ChangeFilter, ChangeView, DifferenceView, JournalReader},
 };

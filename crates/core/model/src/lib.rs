@@ -44,12 +44,13 @@ pub use crate::keys::search::permitted_key_filter;
 pub use crate::objects::{ObjectAccess, ObjectDataKey, ObjectKeyUse, ObjectVerdict, access_object};
 pub use crate::references::AliasName;
 pub use crate::references::{KeyReference, key_reference_generation};
-pub use crate::review::approvers::has_two_approvers;
+pub use crate::review::approvers::{APPROVERS_NEEDED, count_approvers};
 pub use crate::review::effective::{
     AccessQuery, AccessReview, AccessSource, CredentialStatus, EffectivePath, ReviewedPrincipal,
 };
 pub use crate::review::index::AccessIndex;
 pub use crate::review::own_rights::would_deny_read;
+pub use crate::review::removal::{RemovalPage, RemovalPosition, check_removals};
 pub use crate::review::waiver_holders::{WaiverHolder, find_waiver_holder};
 pub use crate::review::{
     GrantSearch, HolderView, KeyUserSearch, KeyUserView, ListRows, PolicyOrGroupSearch,

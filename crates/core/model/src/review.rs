@@ -7,6 +7,7 @@ pub(crate) mod effective;
 mod identity;
 pub(crate) mod index;
 pub(crate) mod own_rights;
+pub(crate) mod removal;
 mod reviewed_key;
 mod steps;
 mod visibility;

@@ -976,6 +976,7 @@ pub(crate) const UNAUDITED_CALLS: &[CallSpec] = &[
     // The request that it sends is audited.
     CallSpec { name: "Policies/CompleteChange", effect: Changes, routing: CallRouting::AnyNode },
     CallSpec { name: "Iam/CheckOwnRights", effect: Reads, routing: CallRouting::AnyNode },
+    CallSpec { name: "Iam/CheckRemovals", effect: Reads, routing: CallRouting::AnyNode },
     CallSpec { name: "Keys/PrepareKeyTransfer", effect: Reads, routing: CallRouting::OneNode },
     CallSpec { name: "Backup/ConfirmBackup", effect: Changes, routing: CallRouting::OneNode },
     CallSpec { name: "Backup/PrepareKeyRestore", effect: Reads, routing: CallRouting::OneNode },

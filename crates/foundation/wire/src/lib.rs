@@ -43,5 +43,17 @@ pub mod peer {
 /// reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
 
-/// The id in `ListRisks` of the risk that too few people can approve changes.
-pub const APPROVERS_RISK_ID: &str = "approvers";
+/// Says that only `count` people can approve changes, for `doctor` and for the warning after a
+/// removal.
+#[must_use]
+pub fn describe_missing_approvers(count: usize) -> String {
+    let (left, may) = if count == 0 { ("no approver", "will") } else { ("one approver", "may") };
+    format!(
+        "fewer than two people can approve changes: {left} is left, so a change such as `key enable` \
+         {may} wait for ever"
+    )
+}
+
+/// What to do if too few people can approve changes.
+pub const MISSING_APPROVERS_ADVICE: &str =
+    "have the holders of shares make another administrator: `strongroom emergency-access --help`";

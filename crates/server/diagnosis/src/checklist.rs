@@ -58,7 +58,7 @@ static CHECKLIST: [ChecklistItem; 20] = [
     restricted_checklist_item(fields::RISK_ALL_KEYS, access::check_access_to_all_keys),
     restricted_checklist_item("shared-administrator", access::check_shared_administrator),
     restricted_checklist_item("second-person", access::check_approval_rule),
-    restricted_checklist_item(strongroom_wire::APPROVERS_RISK_ID, access::check_approvers),
+    restricted_checklist_item("approvers", access::check_approvers),
     restricted_checklist_item(fields::RISK_OWN_KEYS, access::check_waiver_holders),
     restricted_checklist_item("audit-limit", access::check_audit_size_limit),
     restricted_checklist_item("audit-archive", access::check_audit_archive),

@@ -93,7 +93,7 @@ pub(crate) async fn mark_risky_for_review<C: Calls>(
 
 /// Returns the document of a policy, or all policy documents of a group. Returns `None` if the
 /// caller may not read them.
-pub(crate) async fn fetch_policy_documents<C: Calls>(
+async fn fetch_policy_documents<C: Calls>(
     calls: &C,
     property: JournalProperty,
     name: &str,

@@ -6,7 +6,10 @@ use std::path::PathBuf;
 use anyhow::Context as _;
 use clap::{Subcommand, ValueEnum};
 use serde::Serialize;
-use strongroom_admin_workflows::changes::{self, CompletedChange, PendingChangeDescription};
+use strongroom_admin_workflows::{
+    changes::{self, CompletedChange, PendingChangeDescription},
+    removal::{Outcome, end_state_of_change},
+};
 use strongroom_client::proto::{
     self, ApproveChangeRequest, ListPendingChangesRequest, ListPendingChangesResponse,
     RejectChangeRequest, SetApprovalRuleRequest,
@@ -21,6 +24,7 @@ use crate::{
     files::{FilePrivacy, OverwritePolicy},
     output::{Output, printable},
     progress::{await_change, with_spinner},
+    removal,
     result_files::ResultFiles,
     times::time_text,
 };
@@ -189,8 +193,7 @@ pub(crate) async fn run(command: ApprovalCommand, session: CommandSession) -> an
         }
         ApprovalCommand::Complete { id, token_out, env_out } => {
             let files = AccessKeyFiles { token_file: token_out, env_file: env_out, xks_file: None };
-            complete_approved_change(&session, &id, files).await?;
-            return Ok(EXIT_SUCCESS);
+            return complete_approved_change(&session, &id, files).await;
         }
         ApprovalCommand::Reject { id, author } => {
             let request = RejectChangeRequest {
@@ -227,12 +230,12 @@ pub(crate) async fn run(command: ApprovalCommand, session: CommandSession) -> an
 }
 
 /// Runs `strongroom approval complete`: carries out an approved change, and delivers any token or
-/// access key that it creates.
+/// access key that it creates. The exit code is that of the command that asked for the change.
 async fn complete_approved_change(
     session: &CommandSession,
     id: &str,
     files: AccessKeyFiles,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<u8> {
     let token_out = files.token_file.clone();
     let CommandSession { client, output, .. } = session;
     let pending = client.list_pending_changes(ListPendingChangesRequest {}).await?.changes;
@@ -254,6 +257,7 @@ async fn complete_approved_change(
         changes::describe(session, change).await.title,
         client.who_am_i(<_>::default()).await?.arn,
     );
+    let end_state = end_state_of_change(session, change).await;
     let completed =
         changes::complete(session, change, &caller).await.map_err(|failed| {
             match change.steps.len() {
@@ -263,13 +267,27 @@ async fn complete_approved_change(
                 }
             }
         });
-    match completed? {
-        CompletedChange::Done => print_success(*output, printable(&format!("done: {title}"))),
-        CompletedChange::Token(created) => {
-            super::token::deliver_new_token(created, parts, token_out.as_ref(), *output).map(drop)
+    let done = printable(&format!("done: {title}"));
+    match (completed?, end_state) {
+        (CompletedChange::Token(created), _) => {
+            super::token::deliver_new_token(created, parts, token_out.as_ref(), *output)?;
         }
-        CompletedChange::AccessKey(created) => delivery.deliver(created, *output),
+        (CompletedChange::AccessKey(created), _) => delivery.deliver(created, *output)?,
+        (CompletedChange::Done, Ok(None)) => print_success(*output, done)?,
+        (CompletedChange::Done, end_state) => {
+            output.print_text(done)?;
+            let mut report =
+                removal::check(session, end_state.as_ref().ok().and_then(Option::as_ref)).await;
+            if let Err(error) = end_state {
+                report.outcome = Outcome::Unknown;
+                report
+                    .unchecked
+                    .insert(format!("which access the change was meant to end: {error:#}"));
+            }
+            return removal::finish(session, &report, Vec::new());
+        }
     }
+    Ok(EXIT_SUCCESS)
 }
 
 /// Prints the approval rule and the pending changes with their diffs, as text or JSON.

@@ -7,7 +7,7 @@ use serde::Serialize;
 use strongroom_admin_workflows::{
     Calls as _,
     grants::{self, GrantSelection},
-    remaining_access::Removal,
+    removal::Outcome,
 };
 use strongroom_client::proto::{
     CreateGrantRequest, GrantConstraints, GrantListEntry, ListGrantsRequest,
@@ -15,13 +15,13 @@ use strongroom_client::proto::{
 };
 
 use crate::{
-    commands::{EXIT_SUCCESS, group::join_or_dash},
+    commands::{EXIT_SUCCESS, group::join_or_dash, policy::print_success},
     connect::CommandSession,
     context,
     failure::UnfinishedCommand,
     output::{CellTone, list::ListPrinter, printable},
     progress::{await_change, with_spinner},
-    removal::report_removal,
+    removal,
     times::time_text,
 };
 
@@ -89,7 +89,7 @@ impl ContextArgs {
 #[derive(Args)]
 #[command(after_help = "\
 With --user, the options of `strongroom grant create` select among that user's grants. If a grant also has other
-operations, it is replaced by a grant for those.")]
+operations, it is replaced by a grant for those. The exit code is then as for `strongroom key disallow`.")]
 pub(crate) struct RevokeArgs {
     /// Key id, alias, or ARN
     key_id: String,
@@ -144,8 +144,7 @@ pub(crate) async fn run(mut command: GrantCommand, session: CommandSession) -> a
                 dry_run: false,
             };
             with_spinner(*output, "revoking the grant", client.revoke_grant(request)).await?;
-            let removal = Removal::Grant { key_id: &key_id, grant_id: &grant_id };
-            report_removal(&session, format!("revoked: {grant_id}"), removal).await?;
+            print_success(*output, format!("revoked: {grant_id}"))?;
         }
         GrantCommand::Revoke(args) => {
             let selection = GrantSelection {
@@ -156,7 +155,7 @@ pub(crate) async fn run(mut command: GrantCommand, session: CommandSession) -> a
                 name: args.name.unwrap_or_default(),
                 retiring_principal: args.retiring_principal.unwrap_or_default(),
             };
-            revoke_selected(&selection, &session).await?;
+            return revoke_selected(&selection, &session).await;
         }
         GrantCommand::Retire { key_id, grant_id } => {
             let grant = grant_id.clone();
@@ -166,18 +165,18 @@ pub(crate) async fn run(mut command: GrantCommand, session: CommandSession) -> a
                 ..Default::default()
             };
             with_spinner(*output, "retiring the grant", client.retire_grant(request)).await?;
-            let removal = Removal::Grant { key_id: &key_id, grant_id: &grant_id };
-            report_removal(&session, format!("retired: {grant_id}"), removal).await?;
+            print_success(*output, format!("retired: {grant_id}"))?;
         }
     }
     Ok(EXIT_SUCCESS)
 }
 
-/// Takes operations out of a grantee's grants, and warns if the grantee can still perform them.
+/// Takes operations out of a grantee's grants. The exit code says whether the grantee can still
+/// perform them.
 pub(super) async fn revoke_selected(
     selection: &GrantSelection,
     session: &CommandSession,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<u8> {
     let call = grants::revoke_selected(session, selection);
     let revoked = with_spinner(session.output, "revoking grants", call).await.map_err(|error| {
         // Only the grant for the remaining operations can need approval.
@@ -193,17 +192,24 @@ pub(super) async fn revoke_selected(
             ),
         })
     })?;
-    let text = format!(
-        "revoked from the grants of {}: {}",
-        selection.grantee,
-        Vec::from_iter(revoked.operations.iter().map(String::as_str)).join(", ")
+    let grantee = &selection.grantee;
+    let operations = Vec::from_iter(revoked.operations).join(", ");
+    let report = removal::check(session, revoked.end_state.as_ref()).await;
+    // Nobody can use a key with a mistyped context, but that is no success.
+    anyhow::ensure!(
+        !operations.is_empty()
+            || selection.constraints.encryption_context_subset.is_empty()
+            || report.paths.is_empty()
+            || report.outcome != Outcome::Reached,
+        "no grant of {grantee} on this key matches these options, so nothing was changed: see \
+         `strongroom grant list {}`",
+        selection.key_id
     );
-    let removal = Removal::Operations {
-        key_id: &selection.key_id,
-        grantee: &revoked.grantee,
-        operations: &revoked.operations,
-    };
-    report_removal(session, printable(&text), removal).await
+    session.output.print_text(printable(&match operations.as_str() {
+        "" => format!("{grantee} has no such grant on this key, so nothing was changed"),
+        _ => format!("revoked from the grants of {grantee}: {operations}"),
+    }))?;
+    removal::finish(session, &report, Vec::new())
 }
 
 /// Runs `grant create`: lets a user perform the given operations with a key, and prints the grant's

@@ -3,7 +3,6 @@
 use anyhow::Context as _;
 use clap::Subcommand;
 use serde::Serialize;
-use strongroom_admin_workflows::remaining_access::Removal;
 use strongroom_client::proto::{
     self, AddUserToGroupRequest, CreateGroupRequest, DeleteGroupRequest, GetGroupRequest,
     ListGroupsRequest, RemoveUserFromGroupRequest,
@@ -15,7 +14,6 @@ use crate::{
     connect::CommandSession,
     output::{CellTone, list::ListPrinter},
     progress::{await_change, with_spinner},
-    removal::report_removal,
     times::time_text,
     workflows::{ListPages, all_pages},
 };
@@ -128,9 +126,7 @@ pub(crate) async fn run(command: GroupCommand, session: CommandSession) -> anyho
                 await_change(output, "removing the user", client.remove_user_from_group(request))
                     .await?;
             let belongs = if response.unchanged { "does not belong" } else { "no longer belongs" };
-            let removal = Removal::Membership { user: &user, group: &group };
-            report_removal(&session, format!("{user} {belongs} to {group}"), removal).await?;
-            return Ok(EXIT_SUCCESS);
+            format!("{user} {belongs} to {group}")
         }
         GroupCommand::Show { name } => {
             show_group(&session, name).await?;

@@ -210,8 +210,8 @@ pub(crate) async fn run(mut command: KeyCommand, session: CommandSession) -> any
     let CommandSession { client, output, .. } = &session;
     match command {
         KeyCommand::Create(args) => create_key(args, &session).await?,
-        KeyCommand::Allow(args) => access::allow_key_access(args, &session).await?,
-        KeyCommand::Disallow(args) => access::disallow_key_access(args, &session).await?,
+        KeyCommand::Allow(args) => return access::allow_key_access(args, &session).await,
+        KeyCommand::Disallow(args) => return access::disallow_key_access(args, &session).await,
         KeyCommand::Users(args) => return users::run(args, &session).await,
         KeyCommand::List(args) => list::run(args, &session).await?,
         KeyCommand::Show { key_id } => show_key(key_id, &session).await?,

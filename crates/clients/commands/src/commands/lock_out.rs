@@ -16,6 +16,7 @@ use crate::{
     connect::CommandSession,
     output::{CellTone, printable},
     progress::with_spinner,
+    removal::{self, EXIT_NOT_REACHED},
     times::{time_text, unix_ms},
 };
 
@@ -23,7 +24,8 @@ use crate::{
 #[command(after_help = "\
 The lock-out is in effect on every node when the command returns, and needs no approval. Only
 `strongroom user unlock` lifts it. Anything that the person created for others stays valid: see
-docs/incident-response.md.
+docs/incident-response.md. You can't lock out yourself or the last administrator: then the exit code
+is 3.
 
 Examples:
   strongroom lock-out ann
@@ -87,10 +89,7 @@ pub(crate) async fn run(args: LockOutArgs, session: CommandSession) -> anyhow::R
     if !matches!(searched, Ok(Ok(()))) {
         warnings.push("not all that they have created could be searched".to_owned());
     }
-    let approvers = lock_out::warn_of_missing_approvers(&session);
-    if let Ok(Ok(warning)) = tokio::time::timeout(session.settings.timeout, approvers).await {
-        warnings.extend(warning);
-    }
+    warnings.extend(removal::check(&session, None).await.warnings());
     let users = persons.iter().map(|person| format!(" --user={}", shell_quote(&person.name)));
     let options: String =
         users.chain(certificates.iter().map(|id| format!(" --certificate={id}"))).collect();
@@ -110,7 +109,7 @@ pub(crate) async fn run(args: LockOutArgs, session: CommandSession) -> anyhow::R
     } else {
         warnings.iter().for_each(|warning| eprintln!("warning: {}", printable(warning)));
     }
-    Ok(EXIT_SUCCESS)
+    Ok(if persons.iter().any(|person| person.spared) { EXIT_NOT_REACHED } else { EXIT_SUCCESS })
 }
 
 /// Returns the sentence that tells the operator whether a person was locked out, and if not, why.

@@ -14,7 +14,6 @@ use std::{
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use serde::Serialize;
-use strongroom_admin_workflows::remaining_access::Removal;
 use strongroom_admin_workflows::{Calls as _, least_policy, results, unmatched};
 use strongroom_client::proto::{
     self, AttachPolicyRequest, DeletePolicyRequest, DetachPolicyRequest, GetPolicyRequest,
@@ -35,7 +34,6 @@ use crate::{
     files,
     output::{CellTone, Output, list::ListPrinter, printable},
     progress::{await_change, with_spinner},
-    removal::report_removal,
     times::{PointInTime, parse_point_in_time, time_text},
     workflows::{ListPages, all_pages},
 };
@@ -233,9 +231,7 @@ pub(crate) async fn run(command: PolicyCommand, session: CommandSession) -> anyh
             await_change(output, "attaching the policy", client.attach_policy(request)).await?;
             format!("{to} has the policy {}", args.name)
         }
-        PolicyCommand::Detach(args) => {
-            return detach_policy(args, &session).await.map(|()| EXIT_SUCCESS);
-        }
+        PolicyCommand::Detach(args) => detach_policy(args, &session).await?,
         PolicyCommand::Boundary { user, name, replace } => {
             let policy_name = name.clone().unwrap_or_default();
             let request =
@@ -243,12 +239,7 @@ pub(crate) async fn run(command: PolicyCommand, session: CommandSession) -> anyh
             let call = client.set_permissions_boundary(request);
             await_change(output, "setting the limit", call).await?;
             match name {
-                Some(name) => {
-                    let removal = Removal::Boundary { principal: &user, name: &name };
-                    report_removal(&session, format!("{name} limits what {user} may do"), removal)
-                        .await?;
-                    return Ok(EXIT_SUCCESS);
-                }
+                Some(name) => format!("{name} limits what {user} may do"),
                 None => format!("{user} has no permissions boundary"),
             }
         }
@@ -312,13 +303,12 @@ async fn put_policy(
     Ok(await_change(*output, "setting the policy", client.put_policy(request)).await?.advice)
 }
 
-/// Detaches a policy, and says whether its access remains.
+/// Detaches a policy, and returns the sentence that describes the result.
 async fn detach_policy(
     PolicyAndHolderArgs { name, holder }: PolicyAndHolderArgs,
     session: &CommandSession,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<String> {
     use detach_policy_request::Holder as From;
-    let removal = Removal::Policy { holder: &holder.name(), name: &name };
     let holder = holder
         .principal()
         .map_or(From::GroupName(holder.group.unwrap_or_default()), From::Principal);
@@ -326,7 +316,7 @@ async fn detach_policy(
     let response =
         await_change(session.output, "detaching the policy", session.client.detach_policy(request))
             .await?;
-    let text = match holder {
+    Ok(match holder {
         From::Principal(user) if !session.output.is_json() => {
             results::describe_detached_policy(session, &user, &name, !response.unchanged).await
         }
@@ -336,8 +326,7 @@ async fn detach_policy(
         From::Principal(holder) | From::GroupName(holder) => {
             format!("the policy {name} is not attached to {holder}")
         }
-    };
-    report_removal(session, text, removal).await
+    })
 }
 
 /// Reports the success of a request that returns nothing: prints `text` for people, or an empty
@@ -346,7 +335,10 @@ pub(crate) fn print_success(output: Output, text: String) -> anyhow::Result<()> 
     /// The JSON output, `{}`, of a command that succeeded and has no result.
     #[derive(Serialize)]
     struct EmptyJsonObject {}
-    if output.is_json() { output.json(&EmptyJsonObject {}) } else { output.print_text(text) }
+    if !output.is_json() {
+        return output.print_text(text);
+    }
+    if crate::removal::defer_empty_result() { Ok(()) } else { output.json(&EmptyJsonObject {}) }
 }
 
 /// Prints the cluster's advice about likely mistakes in a policy document that it accepted.

@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use serde::Serialize;
-use strongroom_admin_workflows::remaining_access::Removal;
 use strongroom_client::proto::{
     self, AssumeRoleRequest, AssumeRoleResponse, AssumeRoleWithWebIdentityRequest,
     AttachRoleRequest, CreateRoleRequest, DeleteRoleRequest, DetachRoleRequest, GetRoleRequest,
@@ -30,7 +29,6 @@ use crate::{
     names::{self, RoleArg},
     output::{CellTone, Output, list::ListPrinter},
     progress::{await_change, with_spinner},
-    removal::report_removal,
     result_files::ResultFiles,
     times::{span_seconds, time_text},
     workflows::{ListPages, all_pages},
@@ -180,13 +178,10 @@ pub(crate) async fn run(command: RoleCommand, session: CommandSession) -> anyhow
             format!("{principal} has the role {}", names::fixed_role_name(role))
         }
         RoleCommand::Detach { principal, role } => {
-            let removal = Removal::FixedRole { user: &principal, role: role.into() };
             let role = Role::from(role).into();
             let request = DetachRoleRequest { principal: principal.clone(), role };
             await_change(output, "detaching the role", client.detach_role(request)).await?;
-            let text =
-                format!("{principal} no longer has the role {}", names::fixed_role_name(role));
-            return report_removal(&session, text, removal).await.map(|()| EXIT_SUCCESS);
+            format!("{principal} no longer has the role {}", names::fixed_role_name(role))
         }
         RoleCommand::Create { name, trust, path, limits, settings, team } => {
             let trust_policy = read_document(&trust)?;

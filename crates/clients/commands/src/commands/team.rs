@@ -101,9 +101,7 @@ pub(crate) async fn run(command: TeamCommand, session: CommandSession) -> anyhow
             boundary::share_key_with_team(key, &operation, &session).await?
         }
         TeamCommand::Unshare { key, operation } => {
-            return boundary::unshare_key_with_team(key, &operation, &session)
-                .await
-                .map(|()| EXIT_SUCCESS);
+            return boundary::unshare_key_with_team(key, &operation, &session).await;
         }
         TeamCommand::Update { name } => boundary::update_team(&name, &session).await?,
     };

@@ -6,7 +6,10 @@ use std::path::PathBuf;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use serde::Serialize;
-use strongroom_admin_workflows::remaining_access::Removal;
+use strongroom_admin_workflows::{
+    credentials,
+    removal::{EndState, Outcome},
+};
 use strongroom_client::{
     Token, limits,
     proto::{
@@ -23,7 +26,7 @@ use crate::{
     names::{self, RoleArg},
     output::{CellTone, Output, list::ListPrinter, printable},
     progress::with_spinner,
-    removal::report_removal,
+    removal,
     result_files::ResultFiles,
     times::{span_seconds, time_text},
     views,
@@ -105,7 +108,8 @@ pub(crate) struct RevokeArgs {
     /// Id of the token, as `token list` shows it
     #[arg(conflicts_with_all = ["role", "principal"])]
     token_id: Option<String>,
-    /// Revoke the tokens of this user; with --role, only those that have that role
+    /// Revoke the tokens of this user, and end all sessions that it began; with --role, only the
+    /// tokens that have that role
     #[arg(long = "user", value_name = "NAME")]
     principal: Option<String>,
     /// Revoke every token issued so far for this role, except the one that you are using
@@ -119,6 +123,9 @@ pub(crate) async fn run(command: TokenCommand, session: CommandSession) -> anyho
         TokenCommand::Create(args) => create_token(args, &session).await?,
         TokenCommand::List(args) => list_tokens(args, &session).await?,
         TokenCommand::Renew(args) => renew_token(&args, &session).await?,
+        TokenCommand::Revoke(RevokeArgs { principal: Some(name), role, .. }) => {
+            return revoke_tokens_of_user(&name, role.map(Role::from), &session).await;
+        }
         TokenCommand::Revoke(args) => revoke_tokens(args, &session).await?,
     }
     Ok(EXIT_SUCCESS)
@@ -136,7 +143,7 @@ async fn create_token(args: CreateArgs, session: &CommandSession) -> anyhow::Res
         ttl_seconds: args.ttl.unwrap_or(0),
         reuse_name: args.reuse_name,
     };
-    let call = strongroom_admin_workflows::credentials::create_token(session, request);
+    let call = credentials::create_token(session, request);
     let response = with_spinner(output, "creating a token", call).await?;
     let is_new = response.principal_created;
     let metadata = deliver_new_token(response, result_files, args.token_out.as_ref(), output)?;
@@ -283,7 +290,7 @@ async fn list_tokens(args: ListArgs, session: &CommandSession) -> anyhow::Result
     loop {
         if let Some(name) = &args.user {
             let user = crate::workflows::fetch_principal(session, name).await?;
-            let tokens = strongroom_admin_workflows::credentials::tokens(session, &user).await?;
+            let tokens = credentials::tokens(session, &user).await?;
             print_token_page(&mut list, output, &tokens)?;
             break;
         }
@@ -333,11 +340,8 @@ fn print_token_page(
     })
 }
 
-/// Runs `token revoke`: revokes one token by its id, or all tokens of a user or fixed role.
+/// Runs `token revoke`: revokes one token by its id, or all tokens of a fixed role.
 async fn revoke_tokens(args: RevokeArgs, session: &CommandSession) -> anyhow::Result<()> {
-    if let Some(name) = &args.principal {
-        return revoke_tokens_of_user(name, args.role.map(Role::from), session).await;
-    }
     let (target, description) = match (args.token_id, args.role) {
         (Some(id), _) => (Target::TokenId(id.clone()), id),
         (None, Some(role)) => {
@@ -353,28 +357,37 @@ async fn revoke_tokens(args: RevokeArgs, session: &CommandSession) -> anyhow::Re
     print_success(session.output, format!("revoked: {description}"))
 }
 
-/// Revokes a user's tokens one by one, and warns if the user has other credentials.
+/// Runs `token revoke --user`. The exit code says whether the tokens and sessions have ended.
 async fn revoke_tokens_of_user(
     name: &str,
     role: Option<Role>,
     session: &CommandSession,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<u8> {
     let user = crate::workflows::fetch_principal(session, name).await?;
-    let mut tokens = strongroom_admin_workflows::credentials::tokens(session, &user).await?;
-    tokens.retain(|token| role.is_none_or(|role| token.role() == role));
-    anyhow::ensure!(
-        !tokens.is_empty(),
-        "{name} has no such token, so nothing was changed: see `strongroom user credentials {name}`"
-    );
-    let ids = Vec::from_iter(tokens.into_iter().map(|token| token.token_id));
-    for id in &ids {
-        let request = RevokeTokenRequest { target: Some(Target::TokenId(id.clone())) };
-        with_spinner(session.output, "revoking", session.client.revoke_token(request))
-            .await
-            .with_context(|| format!("can't revoke the token {id}"))?;
+    let call = credentials::revoke_tokens(session, &user, role);
+    let revoked = with_spinner(session.output, "revoking", call).await?;
+    session.output.print_text(match revoked.token_ids.as_slice() {
+        [] => format!("{name} has no token"),
+        ids => format!("revoked: {}", ids.join(", ")),
+    })?;
+    let mut problems = Vec::new();
+    match revoked.has_ended_sessions {
+        true => session.output.print_text(format!("the sessions that {name} began have ended"))?,
+        false => problems.push(credentials::SESSIONS_NOT_ENDED.to_owned()),
     }
-    let text = format!("revoked: {}", ids.join(", "));
-    report_removal(session, text, Removal::Credentials { user: name }).await
+    if revoked.has_new_token {
+        problems.push(format!(
+            "{name} has got a new token meanwhile: after a theft, use `strongroom lock-out {name}`"
+        ));
+    }
+    // An access key works as a token, too. If there is no other, the caller has meant that one.
+    let end_state =
+        revoked.token_ids.is_empty().then_some(EndState::NoCredentials { user: user.principal_id });
+    let mut report = removal::check(session, end_state.as_ref()).await;
+    if !problems.is_empty() {
+        report.outcome = Outcome::NotReached;
+    }
+    removal::finish(session, &report, problems)
 }
 
 /// Runs `strongroom whoami`: prints the user, role and credential that the cluster sees for the

@@ -8,8 +8,12 @@ use anyhow::Context as _;
 use clap::{Subcommand, ValueEnum};
 use serde::Serialize;
 use serde_json::json;
-use strongroom_admin_workflows::remaining_access::Removal;
-use strongroom_admin_workflows::{Calls as _, credentials, optional::Optional, review};
+use strongroom_admin_workflows::{
+    Calls as _, credentials,
+    optional::Optional,
+    removal::{EndState, Outcome},
+    review,
+};
 use strongroom_client::proto::{
     self, CreateUserRequest, DeleteUserRequest, GetUserRequest, ListUsersRequest,
     RevokeSessionsRequest, Tag, TagUserRequest, UntagUserRequest,
@@ -28,7 +32,7 @@ use crate::{
     names,
     output::{CellTone, list::ListPrinter},
     progress::{await_change, with_spinner},
-    removal::report_removal,
+    removal,
     times::time_text,
     workflows,
 };
@@ -42,8 +46,8 @@ pub(crate) enum UserCommand {
     },
     /// Revoke a user's credentials; after a theft, use `lock-out` instead
     #[command(after_help = "\
-This revokes all of the user's tokens, deactivates its access keys, and turns off its certificate
-login.")]
+This revokes all of the user's tokens, deactivates its access keys, turns off its certificate login,
+and ends its sessions. The exit code is 3 if one of them still works, or if that can't be checked.")]
     Revoke {
         /// Name or id of the user
         user: String,
@@ -196,16 +200,7 @@ pub(crate) async fn run(command: UserCommand, session: CommandSession) -> anyhow
             print_success(output, format!("{name} is created"))?;
         }
         UserCommand::Credentials { user } => show_user_credentials(&session, &user).await?,
-        UserCommand::Revoke { user } => {
-            let found = workflows::fetch_principal(&session, &user).await?;
-            let revoked =
-                with_spinner(output, "revoking", credentials::revoke_all(&session, &found)).await?;
-            if let Some(warning) = revoked.warning() {
-                eprintln!("warning: {warning}");
-            }
-            let text = format!("credentials of {user} that were revoked: {}", revoked.credentials);
-            report_removal(&session, text, Removal::Credentials { user: &user }).await?;
-        }
+        UserCommand::Revoke { user } => return revoke_credentials(&user, &session).await,
         UserCommand::Unlock { user } => {
             await_change(
                 output,
@@ -266,6 +261,20 @@ pub(crate) async fn run(command: UserCommand, session: CommandSession) -> anyhow
         }
     }
     Ok(EXIT_SUCCESS)
+}
+
+/// Runs `user revoke`. The exit code says whether every credential and session has ended.
+async fn revoke_credentials(name: &str, session: &CommandSession) -> anyhow::Result<u8> {
+    let (output, user) = (session.output, workflows::fetch_principal(session, name).await?);
+    let revoked = with_spinner(output, "revoking", credentials::revoke_all(session, &user)).await?;
+    output
+        .print_text(format!("credentials of {name} that were revoked: {}", revoked.credentials))?;
+    let end_state = EndState::NoCredentials { user: user.principal_id };
+    let mut report = removal::check(session, Some(&end_state)).await;
+    if !revoked.has_ended_sessions {
+        report.outcome = Outcome::NotReached;
+    }
+    removal::finish(session, &report, Vec::from_iter(revoked.warning()))
 }
 
 /// Prints a user's tokens, access keys and recent sessions. `name` may also identify one of the

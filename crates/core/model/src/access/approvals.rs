@@ -11,7 +11,7 @@
 //! person can stop a leak immediately.
 
 mod fingerprint;
-mod overlay;
+pub(crate) mod overlay;
 mod plans;
 mod rehearsal;
 mod steps;

@@ -102,6 +102,10 @@ impl JournalEntryWriter<'_> {
         let row = JournalRow {
             account: ctx.cluster.account.to_string(),
             attempt_id: attempt_metadata.attempt.as_bytes().to_vec(),
+            request_id: match ctx.cluster.is_migrated() {
+                true => attempt_metadata.request.as_bytes().to_vec(),
+                false => Vec::new(),
+            },
             time_ms: ctx.now().0,
             operation: event.operation().number().into(),
             certificate_id: attempt_metadata

@@ -1,5 +1,8 @@
 //! Checks that enough people can approve changes under the second-person rule.
 
+use std::collections::BTreeSet;
+
+use strongroom_base::PrincipalId;
 use strongroom_policy::Action;
 
 use super::{
@@ -18,34 +21,33 @@ use crate::{
     decision::DecisionReader,
     decision_context::DecisionContext,
     rows::{
-        Principal,
+        Principal, PrincipalAttachments,
         read::{FoundRow, ReadError},
         tables::{RowId, RowTable},
     },
 };
 
-/// Returns whether at least two people can approve a change now, or `None` if the request's deadline
-/// passes first.
+/// How many approvers it takes for each of them to find a second person.
+pub const APPROVERS_NEEDED: usize = 2;
+
+/// Returns how many people can approve a change now, up to [`APPROVERS_NEEDED`]. Returns `None` if the
+/// request's deadline passes first.
 ///
 /// An approver needs the right, directly or through a role, and a working credential of which nobody
 /// else has a copy. The people of an identity provider can't be counted, so one role for them is
 /// enough.
-pub fn has_two_approvers(
+pub fn count_approvers(
     ctx: &DecisionContext<'_>,
     list_rows: ListRows<'_>,
-) -> Result<Option<bool>, ReadError> {
-    let mut roles = Vec::new();
-    for found in read_roles(ctx, list_rows)? {
-        if !may_approve(ctx, &identity_of(ctx, &found.role, Role::Policy)?)? {
-            continue;
-        }
+) -> Result<Option<usize>, ReadError> {
+    let roles = read_approving_roles(ctx, list_rows)?;
+    for found in &roles {
         for provider in found.trust.document.providers() {
             // Nobody can sign in through a provider that a recovery has turned off.
             if find_identity_provider(ctx, provider)?.is_some_and(|found| !found.unconfirmed) {
-                return Ok(Some(true));
+                return Ok(Some(APPROVERS_NEEDED));
             }
         }
-        roles.push(found);
     }
     let (tokens, mut approvers) = (TokenIndex::read(ctx, list_rows)?, 0);
     for row in list_rows(RowTable::Principals)? {
@@ -62,11 +64,53 @@ pub fn has_two_approvers(
                 break;
             }
         }
-        if approvers == 2 {
-            return Ok(Some(true));
+        if approvers == APPROVERS_NEEDED {
+            break;
         }
     }
-    Ok(Some(false))
+    Ok(Some(approvers))
+}
+
+/// Whether one of these users and roles has the right to approve, with any credential.
+pub(super) fn has_right_to_approve(
+    ctx: &DecisionContext<'_>,
+    list_rows: ListRows<'_>,
+    principals: &BTreeSet<PrincipalId>,
+) -> Result<bool, ReadError> {
+    if principals.is_empty() {
+        return Ok(false);
+    }
+    let roles = read_approving_roles(ctx, list_rows)?;
+    for row in principals.iter().map(|id| RowId::principal(*id)) {
+        let mut reader = DecisionReader::for_cluster(ctx);
+        let principal = reader.must_find::<Principal>(row)?;
+        // The rights of a deleted principal are no longer known.
+        if principal.deleted {
+            return Ok(true);
+        }
+        let attachments = reader.must_find::<PrincipalAttachments>(row)?;
+        for role in attachments.roles().chain([Role::Policy]) {
+            let identity = identity_of(ctx, &principal, role)?;
+            if may_approve(ctx, &identity)? || may_approve_in_role(ctx, &identity, &roles)? {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
+}
+
+/// Returns the roles whose sessions may approve.
+fn read_approving_roles(
+    ctx: &DecisionContext<'_>,
+    list_rows: ListRows<'_>,
+) -> Result<Vec<RoleWithTrust>, ReadError> {
+    let mut roles = Vec::new();
+    for found in read_roles(ctx, list_rows)? {
+        if may_approve(ctx, &identity_of(ctx, &found.role, Role::Policy)?)? {
+            roles.push(found);
+        }
+    }
+    Ok(roles)
 }
 
 fn identity_of(

@@ -2,6 +2,7 @@
 //! access reviews.
 
 mod effective_access;
+mod removals;
 mod review;
 
 use std::sync::Arc;

@@ -160,12 +160,14 @@ pub(super) fn check_approvers(core: &NodeCore, ctx: &DecisionContext<'_>) -> Che
     if !model::read_checklist_settings(ctx)?.is_approval_rule_on {
         return Ok(CheckOutcome::passed("no change waits for an approver"));
     }
-    Ok(match model::has_two_approvers(ctx, &|table| core.replica.all_row_ids(table))? {
+    Ok(match model::count_approvers(ctx, &|table| core.replica.all_row_ids(table))? {
         None => return timed_out_check_result(),
-        Some(true) => CheckOutcome::passed("at least two people can approve changes"),
-        Some(false) => CheckOutcome::at_risk(
-            "fewer than two people can approve changes, so a change such as `key enable` may wait for ever",
-            "have the holders of shares make another administrator: `strongroom emergency-access --help`",
+        Some(model::APPROVERS_NEEDED..) => {
+            CheckOutcome::passed("at least two people can approve changes")
+        }
+        Some(count) => CheckOutcome::at_risk(
+            strongroom_wire::describe_missing_approvers(count),
+            strongroom_wire::MISSING_APPROVERS_ADVICE,
         ),
     })
 }

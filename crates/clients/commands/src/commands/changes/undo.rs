@@ -14,6 +14,7 @@ use crate::{
     commands::{EXIT_SUCCESS, StepRunner},
     connect::CommandSession,
     progress::with_spinner,
+    removal,
 };
 
 #[derive(Args)]
@@ -74,8 +75,10 @@ pub(super) async fn run(
     }
     let is_complete = history.complete && remaining.is_empty();
     if output.is_json() {
+        let mut warnings = history.warnings;
+        warnings.extend(removal::check(session, None).await.warnings());
         output.json(&json!({
-            "steps": steps, "remaining": remaining, "complete": is_complete, "warnings": history.warnings,
+            "steps": steps, "remaining": remaining, "complete": is_complete, "warnings": warnings,
         }))?;
     } else if steps.is_empty() {
         output.print_text("There is nothing to undo.")?;

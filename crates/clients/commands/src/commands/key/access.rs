@@ -17,6 +17,7 @@ use strongroom_policy::{
 
 use crate::{
     commands::{
+        EXIT_SUCCESS,
         access_key::AccessKeyFiles,
         grant,
         team::option::{TeamOption, warn_of_prefix},
@@ -25,13 +26,15 @@ use crate::{
     context,
     output::printable,
     progress::with_spinner,
+    removal::EXIT_NOT_REACHED,
     workflows,
 };
 
 #[derive(Args)]
 #[command(after_help = "\
 A new name becomes a user with an access key, which works for clients of AWS KMS and as a token.
-An existing user keeps its credentials and its other rights.")]
+An existing user keeps its credentials and its other rights. The exit code is 3 if the grant is not
+enough, for example because of a Deny.")]
 pub(crate) struct AllowArgs {
     /// Key id, alias, or ARN
     key_id: String,
@@ -63,7 +66,8 @@ pub(crate) struct AllowArgs {
 #[derive(Args)]
 #[command(after_help = "\
 This revokes the user's grants on the key. Other users of the key are not affected, and the user keeps its credentials.
-If a policy still lets the user use the key, a warning names it. Data keys that it already fetched keep working.")]
+The exit code is 3 if the user still has that access, for example by a policy, or if that can't be checked.
+Data keys that it already fetched keep working.")]
 pub(crate) struct DisallowArgs {
     /// Key id, alias, or ARN
     pub(super) key_id: String,
@@ -85,7 +89,7 @@ pub(crate) struct DisallowArgs {
 pub(super) async fn disallow_key_access(
     args: DisallowArgs,
     session: &CommandSession,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<u8> {
     if let Some(team) = &args.team {
         require_prefix(team, args.user.trim_start_matches("role/")).map_err(anyhow::Error::msg)?;
     }
@@ -106,7 +110,7 @@ pub(super) async fn disallow_key_access(
 pub(super) async fn allow_key_access(
     args: AllowArgs,
     session: &CommandSession,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<u8> {
     let output = session.output;
     if let Some(file) = &args.env_out
         && find_principal(session, &args.user).await?.is_some()
@@ -177,5 +181,10 @@ pub(super) async fn allow_key_access(
         None => {
             output.print_text("It existed before, and keeps its credentials and its other rights.")
         }
-    }
+    }?;
+    Ok(if matches!(allowed.effect, GrantEffect::Denied(_)) {
+        EXIT_NOT_REACHED
+    } else {
+        EXIT_SUCCESS
+    })
 }

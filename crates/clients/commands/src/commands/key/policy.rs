@@ -4,14 +4,12 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use serde::Serialize;
-use strongroom_admin_workflows::remaining_access::Removal;
 use strongroom_client::proto::{GetKeyPolicyRequest, PutKeyPolicyRequest};
 
 use crate::{
-    commands::policy::{print_advice, read_document, with_unmatched_notes},
+    commands::policy::{print_advice, print_success, read_document, with_unmatched_notes},
     connect::CommandSession,
     progress::{await_change, with_spinner},
-    removal::report_removal,
 };
 
 #[derive(Subcommand)]
@@ -69,12 +67,7 @@ pub(super) async fn run(command: KeyPolicyCommand, session: &CommandSession) -> 
             )
             .await?;
             print_advice(&response.advice);
-            report_removal(
-                session,
-                format!("{key_id} has the policy"),
-                Removal::KeyPolicy { key_id: &key_id },
-            )
-            .await
+            print_success(*output, format!("{key_id} has the policy"))
         }
     }
 }

@@ -4,7 +4,6 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use serde_json::json;
-use strongroom_admin_workflows::remaining_access::Removal;
 use strongroom_client::proto::{
     DeleteInlinePolicyRequest, GetInlinePolicyRequest, PutInlinePolicyRequest,
 };
@@ -14,7 +13,6 @@ use crate::{
     commands::EXIT_SUCCESS,
     connect::CommandSession,
     progress::{await_change, with_spinner},
-    removal::report_removal,
 };
 
 #[derive(Subcommand)]
@@ -70,12 +68,10 @@ pub(super) async fn run(command: InlineCommand, session: &CommandSession) -> any
             output.print_text(document.trim_end())?;
         }
         InlineCommand::Delete(_) => {
-            let removal =
-                Removal::InlinePolicy { holder: &holder.clone(), name: &policy_name.clone() };
             let call =
                 client.delete_inline_policy(DeleteInlinePolicyRequest { holder, policy_name });
             with_spinner(*output, "deleting the policy", call).await?;
-            report_removal(session, format!("{subject} is deleted"), removal).await?;
+            print_success(*output, format!("{subject} is deleted"))?;
         }
     }
     Ok(EXIT_SUCCESS)

@@ -5,13 +5,15 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context as _, ensure};
 use clap::Args;
-use strongroom_admin_workflows::{application, history, names, remaining_access::Removal, teams};
+use strongroom_admin_workflows::{
+    application, history, names,
+    removal::{EndState, Holders, KeyAccess},
+    teams,
+};
 use strongroom_client::proto::*;
 use strongroom_policy::{Action, PolicyCaller, PolicyDocument, PolicyKind, Team, TeamBoundary};
 
-use crate::{
-    connect::CommandSession, progress::with_spinner, removal::report_removal_with, workflows,
-};
+use crate::{connect::CommandSession, progress::with_spinner, removal, workflows};
 
 #[derive(Args)]
 pub(crate) struct SharedKeyArgs {
@@ -63,12 +65,12 @@ fn actions_named(key: &KeyMetadata, operations: &[String]) -> anyhow::Result<BTr
 }
 
 /// Removes some `operations` of a shared key from a team's permissions boundary, or all if none is
-/// given, and says what access remains.
+/// given. The exit code says whether a member still has that access.
 pub(super) async fn unshare_key_with_team(
     args: SharedKeyArgs,
     operations: &[String],
     session: &CommandSession,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<u8> {
     let (key, actions) = match workflows::describe_key(session, &args.key_id).await {
         key if operations.is_empty() => (key, None),
         key => {
@@ -88,12 +90,6 @@ pub(super) async fn unshare_key_with_team(
         Err(error) if !was_shared => return Err(error),
         Err(_) => {}
     }
-    ensure!(
-        was_shared || actions.is_none(),
-        "{} is not shared with the team {} for that, so nothing was changed: see `strongroom team list`",
-        args.key_id,
-        args.team.name()
-    );
     let state = if was_shared { "is no longer shared" } else { "was not shared" };
     let mut text = format!("{} {state} with the team {}", args.key_id, args.team.name());
     if let Some(actions) = &actions {
@@ -104,8 +100,11 @@ pub(super) async fn unshare_key_with_team(
     if !was_shared || names::is_alias(&args.key_id) {
         warnings = describe_other_shares(&args, was_shared, session).await?;
     }
-    let removal = Removal::Share { key_id, team: &args.team, actions: actions.as_ref() };
-    report_removal_with(session, text, removal, warnings).await
+    session.output.print_text(text)?;
+    let (key_id, holders) = (key_id.clone(), Holders::Team(args.team));
+    let end_state =
+        EndState::NoAccess(KeyAccess { key_id, holders, actions, context: <_>::default() });
+    removal::finish(session, &removal::check(session, Some(&end_state)).await, warnings)
 }
 
 /// Returns a warning for each remaining share that the caller may have meant. If nothing was shared

@@ -2,14 +2,13 @@
 //! user. It never reinstates a revoked certificate.
 
 use anyhow::ensure;
-use strongroom_admin_workflows::{Calls as _, optional::Optional, remaining_access::Removal};
+use strongroom_admin_workflows::{Calls as _, optional::Optional};
 use strongroom_client::proto::{
     CallerCertificate, ListCertificatesRequest, SetCertificateLoginRequest,
 };
 
 use crate::{
-    commands::policy::print_success, connect::CommandSession, progress::await_change,
-    removal::report_removal, workflows,
+    commands::policy::print_success, connect::CommandSession, progress::await_change, workflows,
 };
 
 /// Sets whether a client certificate alone authenticates a user, and warns if that user's
@@ -40,7 +39,7 @@ pub(super) async fn set_certificate_login(
     await_change(*output, "changing the user", client.set_certificate_login(request)).await?;
     if !allowed {
         let text = format!("{user} can't call with a client certificate alone");
-        return report_removal(session, text, Removal::Credentials { user }).await;
+        return print_success(*output, text);
     }
 
     let certificates = match allowed_certificates(session, user, certificate_id.as_deref()).await {

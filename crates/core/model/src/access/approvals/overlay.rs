@@ -6,7 +6,7 @@ use strongroom_base::{AuditSequence, KeyId, LogIndex, Revision, UnixMillis};
 use strongroom_store_proto::store::PlainName;
 
 use crate::{
-    decision::Decision,
+    decision::{Decision, RowChange},
     rows::{
         read::{DecryptedRow, ReadError, ReadSet, RowSource},
         tables::{RowId, RowTable},
@@ -15,7 +15,7 @@ use crate::{
 
 /// The rows and plain records that hide those of the state.
 #[derive(Default)]
-pub(super) struct ReplacedRows {
+pub(crate) struct ReplacedRows {
     /// `None` stands for a row that does not exist.
     rows: BTreeMap<(RowTable, RowId), Option<Arc<DecryptedRow>>>,
     plain_records: BTreeMap<PlainName, (Revision, Vec<u8>)>,
@@ -32,27 +32,32 @@ impl ReplacedRows {
     pub(super) fn apply(&mut self, decision: Decision) {
         let revision = decision.revision();
         for write in decision.writes {
-            // The row was never encrypted, so it has no tag.
-            let row = write.row.map(|row| Arc::new(DecryptedRow::new(revision, [0; 16], row)));
-            self.rows.insert((write.table, write.id), row);
+            self.replace(write, revision);
         }
         for write in decision.plain_writes {
             self.plain_records.insert(write.name, (revision, write.value));
         }
     }
 
-    pub(super) fn row_ids(&self) -> impl Iterator<Item = &(RowTable, RowId)> {
+    /// Replaces or hides one row.
+    pub(crate) fn replace(&mut self, change: RowChange, revision: Revision) {
+        // The row was never encrypted, so it has no tag.
+        let row = change.row.map(|row| Arc::new(DecryptedRow::new(revision, [0; 16], row)));
+        self.rows.insert((change.table, change.id), row);
+    }
+
+    pub(crate) fn row_ids(&self) -> impl Iterator<Item = &(RowTable, RowId)> {
         self.rows.keys()
     }
 
     /// Returns the view of `state` with these rows in place of its own.
-    pub(super) fn over<'a>(&'a self, state: &'a dyn RowSource) -> RowOverlay<'a> {
+    pub(crate) fn over<'a>(&'a self, state: &'a dyn RowSource) -> RowOverlay<'a> {
         RowOverlay { replaced: self, state }
     }
 }
 
 /// The state, seen through [`ReplacedRows`].
-pub(super) struct RowOverlay<'a> {
+pub(crate) struct RowOverlay<'a> {
     replaced: &'a ReplacedRows,
     state: &'a dyn RowSource,
 }

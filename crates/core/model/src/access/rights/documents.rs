@@ -115,7 +115,7 @@ pub(crate) struct ParsedBuiltInPolicy {
 impl LoadedPolicy {
     /// Loads the managed policy `name` for evaluation. A simulation's draft of that name takes
     /// precedence.
-    fn read(reader: &mut DecisionReader<'_>, name: &str) -> Result<Self, ReadError> {
+    pub(crate) fn read(reader: &mut DecisionReader<'_>, name: &str) -> Result<Self, ReadError> {
         if let Some(draft) = reader.drafts.identity.as_ref().filter(|draft| draft.0 == name) {
             return Ok(Self::Draft(Arc::clone(draft)));
         }

@@ -130,7 +130,7 @@ fn fill_page(
     Ok((page, position))
 }
 
-fn principal_message(reviewed: ReviewedPrincipal) -> v1::PrincipalAccess {
+pub(super) fn principal_message(reviewed: ReviewedPrincipal) -> v1::PrincipalAccess {
     let status = match reviewed.credential_status {
         CredentialStatus::Unknown => v1::CredentialStatus::Unspecified,
         CredentialStatus::Working => v1::CredentialStatus::Working,

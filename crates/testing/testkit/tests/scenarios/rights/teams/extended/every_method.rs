@@ -17,6 +17,7 @@ const OPEN: &[&str] = &[
     "Cluster/NodeStatus",
     "Crypto/GenerateRandom",
     "Iam/CheckOwnRights",
+    "Iam/CheckRemovals",
     "Iam/ListAssumableRoles",
     "Iam/ListEffectiveAccess",
     "Policies/CompleteChange",
