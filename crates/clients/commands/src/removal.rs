@@ -80,6 +80,22 @@ pub(crate) async fn check(session: &CommandSession, end_state: Option<&EndState>
     })
 }
 
+/// Prints the JSON output of a command that has a result, with the warnings of the check.
+pub(crate) async fn print_json(
+    session: &CommandSession,
+    result: &impl Serialize,
+) -> anyhow::Result<()> {
+    #[derive(Serialize)]
+    struct CheckedResult<'a, T> {
+        #[serde(flatten)]
+        result: &'a T,
+        #[serde(flatten)]
+        warnings: WarningsView<'a>,
+    }
+    let warnings = &check(session, None).await.warnings();
+    session.output.json(&CheckedResult { result, warnings: WarningsView { warnings } })
+}
+
 /// Prints a report after the command's own `warnings`, and returns the exit code.
 pub(crate) fn finish(
     session: &CommandSession,

@@ -12,6 +12,7 @@ mod rows;
 pub mod tasks;
 
 pub use self::{
+    access_list::list_access,
     keys::KeyCounts,
     rows::{Findings, RowConverter},
 };

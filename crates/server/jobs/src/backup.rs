@@ -13,6 +13,7 @@ mod chain;
 mod comparison;
 mod copier;
 mod create;
+mod decrypted_state;
 mod destruction;
 mod erased;
 pub mod exposure;

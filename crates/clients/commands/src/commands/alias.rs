@@ -79,19 +79,19 @@ pub(crate) async fn run(mut command: AliasCommand, session: CommandSession) -> a
             let request = CreateAliasRequest { alias_name: alias_name.clone(), target_key_id };
             with_spinner(*output, "creating the alias", client.create_alias(request)).await?;
             super::team::option::warn_of_prefix(&session, &alias_name).await;
-            show_alias_target(*output, &alias_name, &key_id)?;
+            show_alias_target(&session, &alias_name, &key_id).await?;
         }
         AliasCommand::Update { alias_name, key_id } => {
             let target_key_id = key_id.clone();
             let request = UpdateAliasRequest { alias_name: alias_name.clone(), target_key_id };
             await_change(*output, "changing the alias", client.update_alias(request)).await?;
             super::team::option::warn_of_prefix(&session, &alias_name).await;
-            show_alias_target(*output, &alias_name, &key_id)?;
+            show_alias_target(&session, &alias_name, &key_id).await?;
         }
         AliasCommand::Delete { alias_name } => {
             let request = DeleteAliasRequest { alias_name: alias_name.clone() };
             with_spinner(*output, "deleting the alias", client.delete_alias(request)).await?;
-            print_deleted_alias(*output, &alias_name)?;
+            print_deleted_alias(&session, &alias_name).await?;
         }
         AliasCommand::List(args) => list_aliases(args, &session).await?,
     }
@@ -99,7 +99,11 @@ pub(crate) async fn run(mut command: AliasCommand, session: CommandSession) -> a
 }
 
 /// Prints the key to which an alias points, after it was created or updated.
-fn show_alias_target(output: Output, alias_name: &str, target_key_id: &str) -> anyhow::Result<()> {
+async fn show_alias_target(
+    session: &CommandSession,
+    alias_name: &str,
+    target_key_id: &str,
+) -> anyhow::Result<()> {
     /// The JSON output of `strongroom alias create` and `strongroom alias update`.
     #[derive(Serialize)]
     struct AliasTargetView<'a> {
@@ -107,22 +111,23 @@ fn show_alias_target(output: Output, alias_name: &str, target_key_id: &str) -> a
         /// The id of the key to which the alias points.
         target_key_id: &'a str,
     }
-    if output.is_json() {
-        return output.json(&AliasTargetView { alias_name, target_key_id });
+    if session.output.is_json() {
+        return crate::removal::print_json(session, &AliasTargetView { alias_name, target_key_id })
+            .await;
     }
-    output.print_text(format!("{alias_name} points to {target_key_id}"))
+    session.output.print_text(format!("{alias_name} points to {target_key_id}"))
 }
 
-fn print_deleted_alias(output: Output, alias_name: &str) -> anyhow::Result<()> {
+async fn print_deleted_alias(session: &CommandSession, alias_name: &str) -> anyhow::Result<()> {
     /// The JSON output of `strongroom alias delete`.
     #[derive(Serialize)]
     struct DeletedAliasView<'a> {
         alias_name: &'a str,
     }
-    if output.is_json() {
-        return output.json(&DeletedAliasView { alias_name });
+    if session.output.is_json() {
+        return crate::removal::print_json(session, &DeletedAliasView { alias_name }).await;
     }
-    output.print_text(format!("{alias_name} is deleted"))
+    session.output.print_text(format!("{alias_name} is deleted"))
 }
 
 /// Runs `strongroom alias list`: fetches one page of aliases, or all with `--all`, and prints them.

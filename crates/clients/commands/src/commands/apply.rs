@@ -23,7 +23,7 @@ use strongroom_policy::Team;
 use self::{
     execution::PlanExecution,
     host::CommandLineHost,
-    report::{check_access, print_summary},
+    report::{check_access, print_summary, summary_json},
 };
 use crate::{
     commands::{EXIT_SUCCESS, policy, setup::InstallComparison},
@@ -127,7 +127,12 @@ pub(crate) async fn run(
             execution.print(0..plan.changes.len())?;
         }
         let access = check_access(&plan, output, args.strict).await;
-        print_summary(&plan, output, should_apply, &access, install.as_ref())?;
+        if output.is_json() {
+            let summary = summary_json(&plan, should_apply, &access, install.as_ref());
+            crate::removal::print_json(&session, &summary).await?;
+        } else {
+            print_summary(&plan, output, should_apply, &access, install.as_ref())?;
+        }
         let fails = (args.check && has_drift) || (args.strict && !access.is_explained());
         anyhow::Ok(if fails { EXIT_DRIFT } else { EXIT_SUCCESS })
     };
@@ -167,5 +172,9 @@ pub(crate) async fn apply_and_list(
     let host = CommandLineHost { client, environment };
     let plan = ApplyPlan::build(file, &host, false).await?;
     PlanExecution::new(&host, &plan.changes, Some(output)).make_changes().await?;
-    print_summary(&plan, output, true, &AccessReport::default(), None)
+    let access = AccessReport::default();
+    if output.is_json() {
+        return output.json(&summary_json(&plan, true, &access, None));
+    }
+    print_summary(&plan, output, true, &access, None)
 }

@@ -24,8 +24,8 @@ use crate::{
 #[command(after_help = "\
 The lock-out is in effect on every node when the command returns, and needs no approval. Only
 `strongroom user unlock` lifts it. Anything that the person created for others stays valid: see
-docs/incident-response.md. You can't lock out yourself or the last administrator: then the exit code
-is 3.
+docs/incident-response.md. The exit code is 3 if the last administrator was spared, and keeps other
+credentials.
 
 Examples:
   strongroom lock-out ann
@@ -109,7 +109,11 @@ pub(crate) async fn run(args: LockOutArgs, session: CommandSession) -> anyhow::R
     } else {
         warnings.iter().for_each(|warning| eprintln!("warning: {}", printable(warning)));
     }
-    Ok(if persons.iter().any(|person| person.spared) { EXIT_NOT_REACHED } else { EXIT_SUCCESS })
+    Ok(if persons.iter().any(|person| person.spared && !person.ended_others) {
+        EXIT_NOT_REACHED
+    } else {
+        EXIT_SUCCESS
+    })
 }
 
 /// Returns the sentence that tells the operator whether a person was locked out, and if not, why.

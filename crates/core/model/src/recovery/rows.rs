@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use strongroom_base::{CertificateId, KeyId, KeyVersion, PrincipalId, Revision, UnixMillis};
 use strongroom_crypto::Entropy;
 
-use super::{KeyCounts, access_list::AccessList, keys::KeyConverter};
+use super::{KeyCounts, keys::KeyConverter};
 use crate::{
     AuditFeed, AuditSettings, ClusterInfo, DeletedCredential, ExposedCredentials, FixedRoleState,
     IdentityProvider, Key, NameIndex, ObjectStoreAccess, Principal, Row as _, RowId, RowTable,
@@ -26,7 +26,6 @@ pub struct RowConverter<'a> {
     keys: KeyConverter,
     /// The users that had an unexpired token.
     token_holders: BTreeSet<PrincipalId>,
-    access: AccessList,
     findings: Findings,
 }
 
@@ -37,8 +36,6 @@ pub struct Findings {
     pub keys: KeyCounts,
     /// The credentials that must be revoked at other systems.
     pub credentials: ExposedCredentials,
-    /// The rules that give access, one line for each.
-    pub access: BTreeSet<String>,
     /// The DER certificate of the cluster's own CA, if it had one.
     pub adopted_ca: Option<Vec<u8>>,
     /// The CAs that issued the certificates with which the cluster was called.
@@ -56,8 +53,7 @@ impl<'a> RowConverter<'a> {
         lost: &[(KeyId, KeyVersion)],
     ) -> Self {
         let (keys, token_holders) = (KeyConverter::new(now, lost), BTreeSet::new());
-        let (access, findings) = (AccessList::default(), Findings::default());
-        Self { cluster, index, now, keys, token_holders, access, findings }
+        Self { cluster, index, now, keys, token_holders, findings: Findings::default() }
     }
 
     /// Returns all tables, each after those that its conversion depends on.
@@ -75,7 +71,6 @@ impl<'a> RowConverter<'a> {
         row: TypedRow,
         entropy: &mut dyn Entropy,
     ) -> Vec<(RowId, TypedRow)> {
-        self.access.add(id, &row);
         let mut rows = Vec::new();
         let kept = match row {
             TypedRow::Key(key) => {

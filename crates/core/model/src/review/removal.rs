@@ -74,7 +74,8 @@ pub fn check_removals(
     after: Option<RemovalPosition>,
     is_late: &dyn Fn() -> bool,
 ) -> Result<RemovalPage, ReadError> {
-    let mut check = RemovalCheck { ctx, caller, list_rows, index, after, is_late, page: <_>::default() };
+    let mut check =
+        RemovalCheck { ctx, caller, list_rows, index, after, is_late, page: <_>::default() };
     if !changes.is_complete(ctx)? {
         check.page.unchecked.insert(NOT_IN_JOURNAL);
     }
@@ -152,7 +153,8 @@ impl RemovalCheck<'_> {
 
     /// Gives a review of the present state the node's index, and waits until that is up to date.
     fn load_index(&self, review: &mut AccessReview<'_>) -> Result<(), ReadError> {
-        let is_ready = review.use_index(Arc::clone(&self.index), &|| self.ctx.rows.is_abandoned())?;
+        let is_ready =
+            review.use_index(Arc::clone(&self.index), &|| self.ctx.rows.is_abandoned())?;
         is_ready.then_some(()).ok_or(ReadError::abandoned(RowTable::Principals))
     }
 

@@ -79,7 +79,7 @@ impl LocalRestore for InProcessRestore {
             lost_versions: &new.lost_versions,
             now: UnixMillis(UNIX_EPOCH.elapsed()?.as_millis().try_into()?),
         };
-        let NewBackup { file, shares, findings } =
+        let NewBackup { file, shares, findings, access } =
             self.0.replace_secrets(&self.0.without_later_shares(shares)?, &request)?;
         Ok(BackupWithNewSecrets {
             file,
@@ -87,7 +87,7 @@ impl LocalRestore for InProcessRestore {
             rotated_keys: findings.keys.rotated,
             other_keys: findings.keys.not_rotated,
             credentials_to_revoke: findings.credentials.0.into_iter().collect(),
-            access: findings.access.into_iter().collect(),
+            access: access.into_iter().collect(),
         })
     }
 }

@@ -17,6 +17,7 @@ mod plans;
 mod policy_versions;
 mod pruning;
 mod refused_changes;
+mod removals;
 mod reused_names;
 mod second_person;
 mod sessions;

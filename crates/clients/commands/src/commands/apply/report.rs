@@ -38,6 +38,19 @@ pub(super) async fn check_access(
     AccessReport { unchecked, ..AccessReport::default() }
 }
 
+/// Returns what [`print_summary`] prints, as JSON.
+pub(super) fn summary_json(
+    plan: &ApplyPlan<'_, CommandLineHost<'_>>,
+    is_applied: bool,
+    access: &AccessReport,
+    install: Option<&InstallComparison>,
+) -> serde_json::Value {
+    serde_json::json!({
+        "applied": is_applied, "changes": plan.changes, "kept_for_others": plan.still_referenced,
+        "access": access, "install": install,
+    })
+}
+
 /// Prints how many changes there are, how the cluster differs from `[install]` if that was compared,
 /// and the access that the file does not explain.
 pub(super) fn print_summary(
@@ -47,12 +60,6 @@ pub(super) fn print_summary(
     access: &AccessReport,
     install: Option<&InstallComparison>,
 ) -> anyhow::Result<()> {
-    if output.is_json() {
-        return output.json(&serde_json::json!({
-            "applied": is_applied, "changes": plan.changes, "kept_for_others": plan.still_referenced,
-            "access": access, "install": install,
-        }));
-    }
     let differing = install.filter(|comparison| comparison.differs());
     if let Some(comparison) = differing {
         output.print_text(comparison.to_text())?;

@@ -72,7 +72,7 @@ pub struct BackupWithNewSecrets {
     pub other_keys: u64,
     /// The credentials that must be revoked at other systems.
     pub credentials_to_revoke: Vec<String>,
-    /// The rules that give access, one line for each.
+    /// Who has which access, one finding in each line.
     pub access: Vec<String>,
 }
 

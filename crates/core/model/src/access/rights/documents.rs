@@ -137,6 +137,25 @@ impl LoadedPolicy {
         reader.must_find(inline_policy_row(reader.ctx, owner, name)).map(Self::Inline)
     }
 
+    /// Appends the policies of a user or role: the attached ones, its inline ones, and those of its groups.
+    pub(crate) fn read_all(
+        reader: &mut DecisionReader<'_>,
+        principal: strongroom_base::PrincipalId,
+        rules: &crate::rows::AttachedPolicies,
+        policies: &mut Vec<Self>,
+    ) -> Result<(), ReadError> {
+        for name in &rules.policies {
+            policies.push(Self::read(reader, name)?);
+        }
+        for name in &rules.inline {
+            policies.push(Self::read_inline(reader, RowId::principal(principal), name)?);
+        }
+        for group in &rules.groups {
+            Self::read_of_group(reader, group, policies)?;
+        }
+        Ok(())
+    }
+
     /// Appends the inline and attached policies of the group `name` to `policies`.
     pub(crate) fn read_of_group(
         reader: &mut DecisionReader<'_>,
@@ -283,19 +302,7 @@ impl CallerPolicies {
         let rules = &caller.attachments.rules;
         let mut identity: Vec<LoadedPolicy> =
             policy_of_fixed_role(caller.role).map(LoadedPolicy::BuiltIn).into_iter().collect();
-        for name in &rules.policies {
-            identity.push(LoadedPolicy::read(reader, name)?);
-        }
-        for name in &rules.inline {
-            identity.push(LoadedPolicy::read_inline(
-                reader,
-                RowId::principal(caller.principal_id()),
-                name,
-            )?);
-        }
-        for group in &rules.groups {
-            LoadedPolicy::read_of_group(reader, group, &mut identity)?;
-        }
+        LoadedPolicy::read_all(reader, caller.principal_id(), rules, &mut identity)?;
         let permissions_boundary =
             rules.boundary.as_ref().map(|name| LoadedPolicy::read(reader, name)).transpose()?;
         if let Some(draft) = &reader.drafts.identity

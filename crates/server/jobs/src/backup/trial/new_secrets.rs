@@ -1,6 +1,6 @@
 //! Turns the restored state of a compromised cluster into a backup with new secrets (ADR 0109).
 
-use std::{fs::File, io::Seek as _};
+use std::{collections::BTreeSet, fs::File, io::Seek as _};
 
 use anyhow::{Context as _, bail, ensure};
 use strongroom_audit::{AuditFact, FactName, Operation};
@@ -11,7 +11,7 @@ use strongroom_base::{
 use strongroom_model::{
     self as model, AttemptMetadata, ClusterInfo, InitTokenDigest, Row as _, RowId,
     TransactionEncryptor as _, TypedRow, UnsealMark, facts,
-    recovery::{Findings, RowConverter},
+    recovery::{Findings, RowConverter, list_access},
 };
 use strongroom_node::{
     entropy::{OsEntropy, random_id},
@@ -26,6 +26,7 @@ use strongroom_store_proto::store::{Custody, PlainName};
 use zeroize::Zeroizing;
 
 use super::{TrialRestore, barrier_config, new_state::NewState, unpack, unwrap_backup_keyring};
+use crate::backup::decrypted_state::DecryptedState;
 
 /// The plain records that hold no secret and give no access. The list of members only keeps node ids
 /// from being used again.
@@ -56,6 +57,8 @@ pub struct NewBackup {
     pub shares: Vec<Zeroizing<String>>,
     /// What people must know about the result.
     pub findings: Findings,
+    /// Who has which access, one finding in each line.
+    pub access: BTreeSet<String>,
 }
 
 impl TrialRestore {
@@ -98,6 +101,16 @@ impl TrialRestore {
         let ciphers =
             [RowCipher::new(unsealed.keyring(), &old_cluster), RowCipher::new(&keyring, &cluster)];
         let findings = convert_rows(&old, &mut builder, ciphers, request)?;
+        let state = DecryptedState { tables: &old, cipher: ciphers[0] };
+        let access = list_access(&state.context()?, &|table| state.row_ids(table));
+        // An attacker can have planted rows that contradict each other. They must not block the recovery.
+        let access = access.unwrap_or_else(|error| {
+            let error = anyhow::Error::new(error);
+            [format!(
+                "THE ACCESS COULD NOT BE LISTED, so review every user and key yourself: {error:#}"
+            )]
+            .into()
+        });
 
         let adopted = findings.adopted_ca.as_deref().and_then(strongroom_net::ca_id);
         cluster.exposed_cas.extend(request.exposed_cas.iter().chain(&findings.issuers));
@@ -130,7 +143,12 @@ impl TrialRestore {
         );
         file.rewind()?;
         let shares = hand_out(rekey.shares(), request.holders);
-        Ok(NewBackup { file, shares: shares.into_iter().map(Zeroizing::new).collect(), findings })
+        Ok(NewBackup {
+            file,
+            shares: shares.into_iter().map(Zeroizing::new).collect(),
+            findings,
+            access,
+        })
     }
 }
 

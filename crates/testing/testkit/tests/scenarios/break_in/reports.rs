@@ -91,7 +91,7 @@ async fn a_result_line_says_what_is_so_afterwards() {
     shell.expect_output("key allow orders --user ann --operation Encrypt", 0, "ann can use");
     assert!(
         !shell
-            .expect_output("key allow orders --user ann", 0, "the grant is not enough")
+            .expect_output("key allow orders --user ann", 3, "the grant is not enough")
             .contains("can use")
     );
 

@@ -38,7 +38,7 @@ impl Person {
     }
 }
 
-fn when(statement: Value, operator: &str, key: &str, value: &str) -> Value {
+pub(super) fn when(statement: Value, operator: &str, key: &str, value: &str) -> Value {
     with(statement, "Condition", json!({ operator: { key: value } }))
 }
 

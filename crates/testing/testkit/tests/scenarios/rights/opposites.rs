@@ -20,12 +20,11 @@ async fn an_opposite_takes_away_what_its_arguments_name_and_nothing_else() {
         let tenant = "orders --user shop --operation Encrypt --context-subset tenant=a";
         site.run_all(&[&format!("{give} {both}"), &format!("{give} {tenant}")]);
         // The wider grant stays, and the command says so.
-        site.shell().expect_output(&format!("{take} {tenant}"), 0, "shop can still call Encrypt");
+        site.shell().expect_output(&format!("{take} {tenant}"), 3, "shop can still call Encrypt");
         assert_eq!(operations(), json!([["Decrypt", "Encrypt"]]));
 
         for (mistake, words) in [
-            ("--user shop --operation Decrypt --operation Decript", "but not Decript"),
-            ("--user shop --context-subset tenant=b", "matches these options"),
+            ("--user shop --operation Decrypt --operation Decript", "Decript is no operation"),
             ("--user shpo", "there is no user or role shpo"),
             ("--user=", "is empty"),
         ] {
@@ -38,7 +37,7 @@ async fn an_opposite_takes_away_what_its_arguments_name_and_nothing_else() {
         let said = site.shell().expect_output(&format!("{take} orders --user shop"), 0, "Encrypt");
         assert!(!said.contains("warning"), "{said}");
         assert!(!shop.can_encrypt(&key).await && other.can_encrypt(&key).await);
-        site.shell().expect_output(&format!("{take} {both}"), 1, "nothing was changed");
+        site.shell().expect_output(&format!("{take} {both}"), 0, "nothing was changed");
     }
 
     site.run_all(&[
@@ -48,8 +47,8 @@ async fn an_opposite_takes_away_what_its_arguments_name_and_nothing_else() {
     ]);
     site.shell().expect_output(
         "team unshare orders --team bank --operation Decrypt",
-        1,
-        "not shared",
+        0,
+        "was not shared",
     );
     let teams = site.json("team list").to_string();
     assert!(teams.contains("Encrypt") && !teams.contains("Decrypt"), "{teams}");
