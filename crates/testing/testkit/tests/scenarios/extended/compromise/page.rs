@@ -249,7 +249,12 @@ async fn the_page_recovers_a_cluster_with_one_of_everything_and_locks_the_attack
 
     let (new, token) = desk.recover(&old.cluster).await;
     let review = desk.read("review.txt");
-    for expected in [STORE_KEY, "user/shop can call Decrypt on", "alias/orders"] {
+    for expected in [
+        STORE_KEY,
+        "user/shop can call Decrypt, GenerateDataKey on",
+        "user/database owns the KMIP object",
+        "alias/orders",
+    ] {
         assert!(review.contains(expected), "{expected}: {review}");
     }
     assert!(deletion_date(&new) > old_deletion_date + 20 * 86_400_000);

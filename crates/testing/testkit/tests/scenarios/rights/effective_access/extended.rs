@@ -2,6 +2,7 @@
 
 mod changes;
 mod operations;
+mod removals;
 mod size;
 
 use std::collections::{BTreeMap, BTreeSet};
