@@ -36,6 +36,7 @@ mod retirement;
 mod rotation;
 mod safe_defaults;
 mod schedule;
+mod search_names;
 mod services;
 mod sessions;
 mod states;

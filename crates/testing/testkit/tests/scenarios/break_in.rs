@@ -8,6 +8,7 @@ mod intruder;
 mod lock_out;
 mod long_changes;
 mod reports;
+mod searches;
 mod sessions;
 mod signed;
 
