@@ -263,7 +263,27 @@ async fn list_grants(args: ListArgs, session: &CommandSession) -> anyhow::Result
         return print_grants(session, ListGrantsRequest { key_id, ..<_>::default() }).await;
     }
     let retiring_principal = args.retirable_by.unwrap_or_default();
+    require_principal_name(session, &retiring_principal).await?;
     print_grants(session, ListRetirableGrantsRequest { retiring_principal, ..<_>::default() }).await
+}
+
+/// Fails if no user or role has or had this name. A grant can also name a service, or any ARN.
+async fn require_principal_name(session: &CommandSession, name: &str) -> anyhow::Result<()> {
+    use strongroom_client::proto::{GetRoleRequest, GetUserRequest};
+
+    use crate::workflows::look_up;
+    let is_id = name.parse::<strongroom_base::PrincipalId>().is_ok();
+    let found = if is_id || name.contains(':') || name.ends_with(".amazonaws.com") {
+        Ok(())
+    } else if name.starts_with("role/") {
+        look_up(&session.client, GetRoleRequest { role: name.to_owned() }).await.map(drop)
+    } else {
+        look_up(&session.client, GetUserRequest { principal: name.to_owned() }).await.map(drop)
+    };
+    match found {
+        Err(error) if !error.metadata().contains_key("deleted") => Err(error.into()),
+        _ => Ok(()),
+    }
 }
 
 /// A grant on a key, in the JSON output of the command line.

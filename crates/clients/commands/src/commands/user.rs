@@ -239,6 +239,7 @@ pub(crate) async fn run(command: UserCommand, session: CommandSession) -> anyhow
                 .await?;
         }
         UserCommand::List { group, policy, path_prefix } => {
+            require_group_and_policy(&session, &group, &policy).await?;
             let filter = ListUsersRequest {
                 group_name: group,
                 policy_name: policy,
@@ -410,6 +411,23 @@ pub(super) async fn fetch_matching_users(
     filter: &ListUsersRequest,
 ) -> anyhow::Result<Vec<proto::User>> {
     workflows::all_pages(session, "listing users", filter.clone()).await
+}
+
+/// Fails if a filter of `user list` names nothing, because its empty list would look like a result.
+async fn require_group_and_policy(
+    session: &CommandSession,
+    group: &str,
+    policy: &str,
+) -> anyhow::Result<()> {
+    if !group.is_empty() {
+        let request = proto::GetGroupRequest { group_name: group.to_owned() };
+        workflows::look_up(&session.client, request).await?;
+    }
+    if !policy.is_empty() {
+        let request = proto::GetPolicyRequest { policy_name: policy.to_owned() };
+        workflows::look_up(&session.client, request).await?;
+    }
+    Ok(())
 }
 
 /// Prints the users that match a filter. In JSON, the fields of `further_fields` follow them.

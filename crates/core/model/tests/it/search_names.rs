@@ -78,7 +78,8 @@ fn a_deleted_key_is_found_by_its_alias_its_tag_and_the_start_of_its_id() {
 #[test]
 fn a_reader_of_one_tenant_finds_its_deleted_key_and_learns_no_other_name() {
     let (mut world, root) = World::new();
-    let (own, other) = (tenant_key(&mut world, &root, "acme"), tenant_key(&mut world, &root, "bank"));
+    let (own, other) =
+        (tenant_key(&mut world, &root, "acme"), tenant_key(&mut world, &root, "bank"));
     let reader = world.token(&root, "reader", Role::Policy, 0);
     let condition = r#", "Condition": {"StringEquals": {"aws:ResourceTag/tenant": "acme"}}"#;
     world.put(&root, "acme", statement("Allow", "strongroom:ListEvents", condition));

@@ -98,7 +98,8 @@ async fn each_printed_name_finds_its_event_again() {
         }
     };
     for line in site.shell().expect_output("audit list --all", 0, "").lines().skip(1) {
-        let cells: Vec<_> = line.split("  ").map(str::trim).filter(|cell| !cell.is_empty()).collect();
+        let cells: Vec<_> =
+            line.split("  ").map(str::trim).filter(|cell| !cell.is_empty()).collect();
         add("--user", cells[4], cells[0].parse().unwrap());
     }
     for event in list(&site.json("audit list --all")["events"]) {
@@ -135,7 +136,10 @@ async fn each_printed_name_finds_its_event_again() {
             assert!(found.len() as u64 >= count["events"].as_u64().unwrap(), "{count}");
         }
     }
-    assert_eq!(site.found_by("--key-id", &format!("orders ({key})")), site.found_by("--key-id", &key));
+    assert_eq!(
+        site.found_by("--key-id", &format!("orders ({key})")),
+        site.found_by("--key-id", &key)
+    );
     site.cluster.finish().await.unwrap();
 }
 
@@ -151,7 +155,8 @@ async fn a_name_with_a_prefix_finds_only_its_own_caller() {
     let job = those(&|event| event["parameters"]["caller_session_name"] == "job");
     let role = those(&|event| event["principal_name"] == "staff" && !is_denial(event));
     let user = those(&|event| event["principal_name"] == "staff" && is_denial(event));
-    let role_id = text(&site.json("audit list --user role/reader")["events"][0]["principal_id"]).to_owned();
+    let role_id =
+        text(&site.json("audit list --user role/reader")["events"][0]["principal_id"]).to_owned();
     for (name, expected) in [
         ("role/reader/job", &job),
         ("assumed-role/reader/job", &job),
@@ -174,7 +179,11 @@ async fn a_name_with_a_prefix_finds_only_its_own_caller() {
     assert!(by_cluster.is_subset(&those(&|event| event["principal_id"] == "")));
     // Reports take a role by the name that the log prints.
     site.shell().expect_output("policy generate reader", 0, "kms:Encrypt");
-    site.shell().expect_output("audit exposure --since 1h --user reader", 0, "revoke-sessions reader");
+    site.shell().expect_output(
+        "audit exposure --since 1h --user reader",
+        0,
+        "revoke-sessions reader",
+    );
     site.run("changes --since 1h --by reader\nchanges --since 1h --by leaver");
     site.cluster.finish().await.unwrap();
 }
@@ -201,7 +210,8 @@ async fn a_name_that_can_not_be_resolved_is_an_error() {
         let (is_ok, page) = browser.get("audit/export", &[("principal", name)]).await;
         assert!(!is_ok && !page.contains("sequence,time"), "{name}: {page}");
     }
-    for name in ["ordres", UNKNOWN_ID, &other_cluster, "ffffffff…", &format!("orders,{UNKNOWN_ID}")] {
+    for name in ["ordres", UNKNOWN_ID, &other_cluster, "ffffffff…", &format!("orders,{UNKNOWN_ID}")]
+    {
         let said = shell.expect_output(&format!("audit list --key-id {name} --json"), 1, "");
         assert!(!said.contains("\"complete\""), "{said}");
         let (is_ok, page) = browser.get("audit/export", &[("key", name)]).await;
@@ -217,6 +227,9 @@ async fn a_name_that_can_not_be_resolved_is_an_error() {
         "audit tail --follow --user raeder",
         "audit tail --follow --key-id ordres",
         "audit exposure --since 1h --user raeder",
+        "user list --group nobody",
+        "user list --policy nothing",
+        "grant list --retirable-by raeder",
         "changes --since 1h --of alias/ordres",
         "changes --since 1h --of feed/nothing",
         "changes --since 1h --by AKIAIOSFODNN7EXAMPLE",
@@ -244,7 +257,9 @@ async fn no_command_creates_a_user_beside_a_role_in_passing() {
     shell.expect_output("key allow orders --user reader", 1, "role/reader");
     shell.expect_output("token create --user reader --role user", 1, "user create");
     shell.expect_output("user show reader", 1, "");
-    site.run("key allow orders --user role/reader\nuser create reader\nkey allow orders --user reader");
+    site.run(
+        "key allow orders --user role/reader\nuser create reader\nkey allow orders --user reader",
+    );
     site.cluster.finish().await.unwrap();
 }
 
@@ -272,7 +287,9 @@ async fn the_report_of_a_tenant_shows_nothing_about_another() {
         assert!(!report.contains("globex") && !report.contains(&other), "{report}");
         assert!(report.contains("EncryptBatch") && report.contains("ReEncrypt"), "{report}");
     };
-    for filter in ["--tag tenant=acme", "--key-id acme-files --key-id acme-mail", "--key-id acme-files"] {
+    for filter in
+        ["--tag tenant=acme", "--key-id acme-files --key-id acme-mail", "--key-id acme-files"]
+    {
         for format in ["--output table", "--json", "--csv"] {
             check(&shell.expect_output(&format!("audit list --all {filter} {format}"), 0, ""));
         }
