@@ -97,6 +97,7 @@ pub(super) async fn run(command: RegionsCommand, session: &CommandSession) -> an
                 *output,
                 &replica,
                 &KeyAliasesAndTags { aliases: Vec::new(), tags: args.tags },
+                &[],
             )
         }
         RegionsCommand::SetPrimaryRegion { key_id, region } => {
