@@ -7,7 +7,7 @@
 mod end_state;
 mod pending;
 
-use std::{collections::BTreeSet, time::Instant};
+use std::{collections::BTreeSet, time::Duration};
 
 use strongroom_operations::{AccessEffect, Operation, Reason};
 
@@ -31,7 +31,8 @@ pub struct SentChange {
     /// The gRPC method, such as `DetachPolicy`.
     pub method: &'static str,
     pub request_id: String,
-    pub sent_at: Instant,
+    /// How long ago the request was sent.
+    pub age: Duration,
 }
 
 impl SentChange {
@@ -182,10 +183,10 @@ async fn compare_decisions<C: Calls>(
 ) -> Result<(), C::Error> {
     // The changes that only give access count, too: they can replace what the others take away.
     let request_ids = Vec::from_iter(changes.iter().map(|change| change.request_id.clone()));
+    let age = changes.iter().map(|change| change.age).max().unwrap_or_default();
+    let age_ms = age.as_millis().try_into().unwrap_or(u64::MAX);
     let (mut principals, mut marker) = (Vec::<PrincipalAccess>::new(), String::new());
     let result = loop {
-        let age = changes.iter().map(|change| change.sent_at.elapsed()).max().unwrap_or_default();
-        let age_ms = age.as_millis().try_into().unwrap_or(u64::MAX);
         let request = CheckRemovalsRequest { request_ids: request_ids.clone(), age_ms, marker };
         let page = match calls.call(request).await {
             Ok(page) => page,
@@ -216,7 +217,7 @@ mod tests {
     #[test]
     fn every_call_that_can_revoke_access_to_keys_is_checked() {
         let is_checked = |method| {
-            SentChange { method, request_id: String::new(), sent_at: Instant::now() }
+            SentChange { method, request_id: String::new(), age: Duration::ZERO }
                 .may_remove_access()
         };
         for call in strongroom_operations::all_calls() {

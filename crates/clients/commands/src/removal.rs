@@ -67,7 +67,7 @@ pub(crate) async fn check(session: &CommandSession, end_state: Option<&EndState>
     let changes = Vec::from_iter(changes.map(|(method, request_id, sent_at)| SentChange {
         method,
         request_id: request_id.to_string(),
-        sent_at,
+        age: sent_at.elapsed(),
     }));
     if end_state.is_none() && !changes.iter().any(SentChange::may_remove_access) {
         return RemovalReport::default();

@@ -10,7 +10,7 @@ use strongroom_client::{
 use crate::{
     commands::EXIT_SUCCESS,
     connect::CommandSession,
-    output::{CellTone, Output, list::ListPrinter, printable},
+    output::{CellTone, list::ListPrinter, printable},
     progress::{await_change, with_spinner},
     times::time_text,
     views,

@@ -190,7 +190,7 @@ impl<'a> RowConverter<'a> {
     /// Ends the conversion. The caller must store [`Findings::credentials`] as a row, too.
     #[must_use]
     pub fn finish(self) -> Findings {
-        Findings { keys: self.keys.counts, access: self.access.lines, ..self.findings }
+        Findings { keys: self.keys.counts, ..self.findings }
     }
 
     fn task_row(&self, task: Option<ScheduledKeyTask>) -> Option<(RowId, TypedRow)> {
