@@ -11,10 +11,7 @@ use crate::{
     errors::Refusal,
     keys::states::require_state,
     references::KeyReference,
-    rows::{
-        Key, KeyManager,
-        read::{FoundRow, ReadError},
-    },
+    rows::{Key, KeyManager, read::FoundRow},
 };
 
 /// Finds the key that a management request names. Checks that the caller may perform the operation,

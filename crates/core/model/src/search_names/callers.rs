@@ -6,8 +6,9 @@ use strongroom_base::{CertificateId, PrincipalId, fields};
 use strongroom_operations::Reason;
 
 use crate::{
-    AuthenticatedCaller, DecisionContext, KeyReadScope, LockOutSuspect, Principal, PrincipalName,
-    PrincipalReference, ReadError, ReadSet, Refusal, RowId, find_certificate, resolve_principals,
+    AuthenticatedCaller, DecisionContext, KeyReadScope, LockOutRecord, LockOutSuspect, Principal,
+    PrincipalName, PrincipalReference, ReadError, ReadSet, Refusal, RowId,
+    access::identity_providers::provider_subject_id, find_certificate, resolve_principals,
 };
 
 /// How tables and CloudTrail's records name the caller of an event without a user or role.
@@ -93,6 +94,11 @@ impl CallerName {
                     CallerDetail::Cluster | CallerDetail::NoPrincipal => true,
                     CallerDetail::Certificate(id) => {
                         scope == KeyReadScope::All && find_certificate(ctx, *id)?.is_some()
+                    }
+                    // Only a subject that was locked out has a row.
+                    CallerDetail::Subject { provider, subject } if scope == KeyReadScope::All => {
+                        let row = RowId::principal(provider_subject_id(provider, subject));
+                        ReadSet::default().find::<LockOutRecord>(ctx.rows, row)?.is_some()
                     }
                     _ => false,
                 };

@@ -21,7 +21,7 @@ async fn the_commands_undo_one_person_spare_a_colleague_and_keep_text_as_text() 
     site.shell().expect_output("changes --since 1h --by ann", 0, "tag env: prod -> test");
     let own = site.json(&format!("changes --since 1h --of key/{key}"));
     assert_eq!(column(&own["changes"], "caller"), "root root root ann ann root");
-    site.shell().expect_output("changes --since 1h --by anne", 1, "no user or role anne");
+    site.shell().expect_output("changes --since 1h --by anne", 1, "confirm that anne exists");
 
     let script = "strongroom changes --since 1h --by ann --commands";
     site.script(&format!("{script} | sh -e"));
