@@ -152,7 +152,7 @@ async fn count(core: &NodeCore, queue: DeletionQueue) -> Result<usize, TablesErr
 }
 
 /// Commits a decision of the leader, and decides again if it is superseded.
-async fn commit(
+pub(crate) async fn commit(
     core: &NodeCore,
     decide: impl Fn(&DecisionContext<'_>) -> Result<Option<Decision>, ReadError> + Sync,
 ) -> anyhow::Result<()> {

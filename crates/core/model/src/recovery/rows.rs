@@ -8,9 +8,9 @@ use strongroom_crypto::Entropy;
 
 use super::{KeyCounts, keys::KeyConverter};
 use crate::{
-    AuditFeed, AuditSettings, ClusterInfo, DeletedCredential, ExposedCredentials, FixedRoleState,
-    IdentityProvider, Key, NameIndex, ObjectStoreAccess, Principal, Row as _, RowId, RowTable,
-    ScheduledKeyTask, TypedRow,
+    AuditFeed, AuditSettings, BackupCopies, ClusterInfo, DeletedCredential, ExposedCredentials,
+    FixedRoleState, IdentityProvider, Key, NameIndex, ObjectStoreAccess, Principal, Row as _,
+    RowId, RowTable, ScheduledKeyTask, TypedRow,
 };
 
 /// The most CAs that are taken from the rows of callers' certificates, which can be planted.
@@ -36,6 +36,8 @@ pub struct Findings {
     pub keys: KeyCounts,
     /// The credentials that must be revoked at other systems.
     pub credentials: ExposedCredentials,
+    /// The manual backups and earlier backup locations, now with the location of the lost schedule.
+    pub copies: Option<BackupCopies>,
     /// The DER certificate of the cluster's own CA, if it had one.
     pub adopted_ca: Option<Vec<u8>>,
     /// The CAs that issued the certificates with which the cluster was called.
@@ -60,7 +62,9 @@ impl<'a> RowConverter<'a> {
     #[must_use]
     pub fn tables() -> [RowTable; RowTable::ALL.len()] {
         let mut tables = RowTable::ALL;
-        tables.sort_by_key(|table| !matches!(table, RowTable::Tokens | RowTable::KeyImports));
+        tables.sort_by_key(|table| {
+            !matches!(table, RowTable::Tokens | RowTable::KeyImports | RowTable::BackupCopies)
+        });
         tables
     }
 
@@ -121,6 +125,14 @@ impl<'a> RowConverter<'a> {
             // The credentials for other systems leave the state.
             TypedRow::BackupSchedule(it) => {
                 self.note_store("the backups in", &it.destination, it.store.as_ref());
+                if self.cluster.is_migrated() {
+                    let copies = self.findings.copies.take().unwrap_or_default();
+                    self.findings.copies = Some(copies.with_left_location(self.index, &it, self.now));
+                }
+                None
+            }
+            TypedRow::BackupCopies(copies) => {
+                self.findings.copies = Some(copies);
                 None
             }
             TypedRow::AuditFeed(feed) => {
@@ -157,7 +169,6 @@ impl<'a> RowConverter<'a> {
             | TypedRow::KeyDeletedAliases(_)
             | TypedRow::DeletedKeyTags(_)
             | TypedRow::DeletedKeyNotes(_)
-            | TypedRow::BackupCopies(_)
             | TypedRow::ServiceKeys(_)
             | TypedRow::KmipSecret(_)
             | TypedRow::KmipName(_)
@@ -187,7 +198,8 @@ impl<'a> RowConverter<'a> {
         rows
     }
 
-    /// Ends the conversion. The caller must store [`Findings::credentials`] as a row, too.
+    /// Ends the conversion. The caller must store [`Findings::credentials`] and [`Findings::copies`] as
+    /// rows, too.
     #[must_use]
     pub fn finish(self) -> Findings {
         Findings { keys: self.keys.counts, ..self.findings }

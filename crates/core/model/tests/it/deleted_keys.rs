@@ -328,3 +328,24 @@ fn a_proof_is_stored_only_for_the_state_that_was_searched_and_a_recovery_trusts_
     assert!(converted.destruction_proof.is_none() && converted.awaits_proof);
     assert_eq!(rows.len(), 3, "it waits for its proof and its destruction again");
 }
+
+#[test]
+fn the_location_that_a_recovery_gives_up_counts_as_an_earlier_one() {
+    let (mut world, root) = World::new();
+    set(&mut world, &root, "s3://first/p").unwrap();
+    set(&mut world, &root, "s3://second/p").unwrap();
+    let ctx = world.now.context();
+    let mut converter = RowConverter::new(ctx.cluster, ctx.index, ctx.cluster_time, &[]);
+    for table in RowConverter::tables() {
+        if [RowTable::BackupSchedule, RowTable::BackupCopies].contains(&table) {
+            let stored = world.now.read(table, &RowId::singleton()).unwrap().unwrap();
+            let row = TypedRow::decode(table, stored.row.encode().expose()).unwrap();
+            let mut entropy = world.now.entropy.clone();
+            assert!(converter.convert(RowId::singleton(), row, &mut entropy).is_empty());
+        }
+    }
+    let copies = converter.finish().copies.unwrap().into_typed().encode();
+    let copies: strongroom_store_proto::store::BackupCopiesRow =
+        strongroom_store_proto::decode("BackupCopiesRow", copies.expose()).unwrap();
+    assert_eq!(copies.earlier_locations.len(), 2);
+}

@@ -13,6 +13,7 @@ use crate::{
     events::EventDraft,
     rows::{
         BackupCopies, BackupSchedule, DeletedKey, Destruction,
+        name_index::NameIndex,
         read::ReadError,
         tables::{RowId, RowTable},
     },
@@ -32,6 +33,19 @@ impl BackupCopies {
         Ok(reader.find::<Self>(RowId::singleton())?.as_deref().cloned().unwrap_or_default())
     }
 
+    /// Notes that the cluster leaves the location of `schedule` at `now`. Its files stay.
+    pub(crate) fn with_left_location(
+        mut self,
+        index: &dyn NameIndex,
+        schedule: &BackupSchedule,
+        now: UnixMillis,
+    ) -> Self {
+        let digest = location_digest(index, schedule);
+        self.0.earlier_locations.retain(|location| location.digest != digest);
+        self.0.earlier_locations.push(EarlierLocation { digest, left_ms: now.0 });
+        self.within_limits()
+    }
+
     /// Forgets the oldest copies beyond the limits. The counts are then incomplete for older keys.
     fn within_limits(self) -> Self {
         let Self(mut row) = self;
@@ -45,24 +59,22 @@ impl BackupCopies {
 }
 
 /// Identifies a backup location as [`BackupSchedule::has_same_location`] does.
-fn location_digest(ctx: &DecisionContext<'_>, schedule: &BackupSchedule) -> Vec<u8> {
+fn location_digest(index: &dyn NameIndex, schedule: &BackupSchedule) -> Vec<u8> {
     let endpoint = schedule.store.as_ref().map_or("", |store| &store.endpoint);
     let address = format!("{endpoint}\n{}", schedule.destination);
-    ctx.index.row_id_for_name(RowTable::BackupCopies, address.as_bytes()).as_bytes()[..16].to_vec()
+    index.row_id_for_name(RowTable::BackupCopies, address.as_bytes()).as_bytes()[..16].to_vec()
 }
 
 impl RecordChanges {
-    /// Notes that the cluster leaves the location of `left`, if there is one. Its files stay.
+    /// Notes that the cluster leaves the location of `left`, if there is one.
     pub(crate) fn for_left_location(
         reader: &mut DecisionReader<'_>,
         left: Option<&BackupSchedule>,
     ) -> Result<Self, ReadError> {
         let (mut changes, ctx) = (Self::default(), reader.ctx);
         let Some(left) = left.filter(|_| ctx.cluster.is_migrated()) else { return Ok(changes) };
-        let (mut copies, digest) = (BackupCopies::read(reader)?, location_digest(ctx, left));
-        copies.0.earlier_locations.retain(|location| location.digest != digest);
-        copies.0.earlier_locations.push(EarlierLocation { digest, left_ms: ctx.now().0 });
-        changes.set(reader, RowId::singleton(), Some(copies.within_limits()))?;
+        let copies = BackupCopies::read(reader)?.with_left_location(ctx.index, left, ctx.now());
+        changes.set(reader, RowId::singleton(), Some(copies))?;
         Ok(changes)
     }
 
@@ -112,7 +124,7 @@ pub(super) fn describe_destruction(
         is_after_creation(backup.noted_ms)
             && deleted_index.is_none_or(|index| backup.erased_through < index.0)
     });
-    let checked_digest = checked.map(|schedule| location_digest(ctx, schedule));
+    let checked_digest = checked.map(|schedule| location_digest(ctx.index, schedule));
     let earlier_locations = copies.earlier_locations.iter().filter(|location| {
         is_after_creation(location.left_ms) && Some(&location.digest) != checked_digest.as_ref()
     });

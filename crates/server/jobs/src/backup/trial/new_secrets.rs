@@ -175,6 +175,9 @@ fn convert_rows(
     }
     let findings = converter.finish();
     put(RowId::singleton(), findings.credentials.clone().into_typed())?;
+    if let Some(copies) = findings.copies.clone() {
+        put(RowId::singleton(), copies.into_typed())?;
+    }
     Ok(findings)
 }
 
