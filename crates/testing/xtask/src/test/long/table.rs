@@ -145,7 +145,7 @@ pub(crate) const ALL: &[LongTest] = &[
     },
     LongTest {
         name: "continuous-backup",
-        minutes: 5,
+        minutes: 12,
         affected_by: &[
             "core/backup-format",
             "io/storage-targets",
