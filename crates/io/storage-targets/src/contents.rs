@@ -94,6 +94,13 @@ impl LocationContents {
     }
 }
 
+/// If `path` is that of a tile of an audit archive, returns the folder of that archive's tiles,
+/// without a final slash. Listings skip the rest of it: it gains two files for every 256 events.
+pub(crate) fn folder_of_tile(path: &str) -> Option<&str> {
+    let (archive, _) = path.rsplit_once("/tile/")?;
+    is_harmless(path, u64::MAX).then(|| &path[..archive.len() + "/tile".len()])
+}
+
 /// Whether a file is empty, a marker or probe file, or a file of an audit archive.
 fn is_harmless(path: &str, bytes: u64) -> bool {
     let path = crate::name::finished_name(path).unwrap_or(path);

@@ -2,6 +2,8 @@
 
 use std::{fs, io, path::Path};
 
+use strongroom_audit::segment::CHECKPOINT_FILE;
+
 use crate::{FileStanding, ListedFile, LocationContents, StorageLocationError};
 
 /// The deepest folder that is listed. Links are followed, and this limit ends a loop of them.
@@ -30,6 +32,8 @@ fn add_folder(
         let entry = entry.map_err(failed)?;
         let path = format!("{prefix}{}", entry.file_name().to_string_lossy());
         match fs::metadata(entry.path()) {
+            // The tiles of an audit archive can be millions of files.
+            Ok(_) if entry.file_name() == "tile" && folder.join(CHECKPOINT_FILE).is_file() => {}
             Ok(metadata) if metadata.is_dir() => {
                 add_folder(contents, &entry.path(), &format!("{path}/"))?;
             }

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use super::{ObjectVersionLister, VersionsPage, parse_response};
 use crate::{
     FileStanding, ListedFile, LocationContents, StorageLocationError, archive::FILES_MAX,
-    transport::ListingKind,
+    contents::folder_of_tile, transport::ListingKind,
 };
 
 /// The most pages of one listing. A page has up to 1,000 entries.
@@ -135,6 +135,9 @@ impl ObjectVersionLister {
             if !page.is_truncated {
                 return Ok(true);
             }
+            if let Some(key) = key_after_tiles(&page.next_key_marker, folder) {
+                page = VersionsPage { next_key_marker: key, ..<_>::default() };
+            }
         }
         Err(StorageLocationError::TooMany { max: FILES_MAX })
     }
@@ -162,8 +165,13 @@ impl ObjectVersionLister {
     ) -> Result<(), StorageLocationError> {
         let mut page = ObjectsPage::default();
         for _ in 0..PAGES_MAX {
-            let parameters =
-                [("prefix", folder), ("continuation-token", &page.next_continuation_token)];
+            let last = page.contents.last();
+            let skip_to = last.and_then(|object| key_after_tiles(&object.key, folder));
+            let position = match &skip_to {
+                Some(key) => ("start-after", key.as_str()),
+                None => ("continuation-token", page.next_continuation_token.as_str()),
+            };
+            let parameters = [("prefix", folder), position];
             let (status, text) =
                 self.send(credential, ListingKind::Objects, "list-type=2", &parameters).await?;
             page = parse_response(status, &text)?;
@@ -178,6 +186,14 @@ impl ObjectVersionLister {
         }
         Err(StorageLocationError::TooMany { max: FILES_MAX })
     }
+}
+
+/// If `key` is a tile of an audit archive in `folder`, returns a key between that archive's tiles and
+/// whatever follows them.
+fn key_after_tiles(key: &str, folder: &str) -> Option<String> {
+    // The folders of tiles are named `0` to `63`, and `entries`.
+    let tiles = folder_of_tile(key.strip_prefix(folder)?)?;
+    Some(format!("{folder}{tiles}/f")).filter(|after| after.as_str() > key)
 }
 
 /// Returns a function that tells a refusal to list `what` from a passing failure.

@@ -60,6 +60,21 @@ async fn every_old_version_is_listed_and_reads_as_itself() {
     assert!(location.list_everything().await.unwrap().keeps_versions);
 }
 
+#[tokio::test]
+async fn the_tiles_of_an_archive_are_skipped_and_what_follows_them_is_not() {
+    let store = FakeObjectStore::start().await.unwrap();
+    store.keep_versions();
+    for number in 0..500 {
+        store.put(&format!("bucket/some/prefix/audit/tile/{}/{number:03}", number % 2), "x");
+    }
+    for name in ["a", "audit/tile/z.srb", "audit/tile0", "z"] {
+        store.put(&format!("bucket/some/prefix/{name}"), "x");
+    }
+    let found = everything(&bucket(&store)).await;
+    assert_eq!(found, ["a x", "audit/tile/z.srb x", "audit/tile0 x", "z x"]);
+    assert!(store.requests() < 10, "{}", store.requests());
+}
+
 mod extended {
     use super::*;
 
