@@ -17,14 +17,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context as _, bail};
-use strongroom_base::{LogIndex, Revision, Term, limits};
+use anyhow::Context as _;
+use strongroom_base::{LogIndex, Revision, Term};
 use strongroom_model::{
-    self as model, Decision, DecisionContext, Deletion, DeletionQueue, DestructionObstacle,
+    self as model, DecisionContext, Deletion, DeletionQueue, DestructionObstacle,
     DestructionStatus, ReadError, ScheduledBackups,
 };
 use strongroom_node::{commit::internal_transactions, core::NodeCore, monitoring::warnings::Kind};
-use strongroom_state::TransactionVerdict;
 use strongroom_store_proto::store::BackupPurge;
 use tokio::time::{sleep, timeout};
 
@@ -36,7 +35,7 @@ use self::{
 };
 pub(super) use self::{files::erased_through, judgement::DeletionPoint};
 use super::{inspection::idle_inspection_interval, store::SharedBackupLocation};
-use crate::deleted_keys::queue_page;
+use crate::deleted_keys::{commit, queue_page};
 
 /// Interval between checks whether a pass is due.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -231,22 +230,6 @@ fn read_state<T>(
 ) -> anyhow::Result<T> {
     let secrets = core.lifecycle.secrets().context("the node is sealed")?;
     Ok(internal_transactions::decide_on(core, &secrets, read)?)
-}
-
-/// Commits a decision of the leader, and decides again if it is superseded.
-async fn commit(
-    core: &NodeCore,
-    decide: impl Fn(&DecisionContext<'_>) -> Result<Option<Decision>, ReadError> + Sync,
-) -> anyhow::Result<()> {
-    for _ in 0..limits::DECISIONS_MAX {
-        let secrets = internal_transactions::secrets_if_leading(core);
-        let secrets = secrets.context("this node no longer leads")?;
-        let verdict = internal_transactions::commit(core, secrets, &decide).await?;
-        if matches!(verdict, None | Some(TransactionVerdict::Admitted)) {
-            return Ok(());
-        }
-    }
-    bail!("the rows kept changing")
 }
 
 /// Returns the log index of the last deletion of a key's material, or 0 if there was none.

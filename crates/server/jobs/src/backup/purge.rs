@@ -8,12 +8,11 @@ pub(super) mod preview;
 use std::sync::Arc;
 
 use anyhow::{Context as _, bail, ensure};
-use strongroom_base::{KeyId, LogIndex, UnixMillis, limits};
+use strongroom_base::{KeyId, LogIndex, UnixMillis};
 use strongroom_model::{self as model, DecisionContext, DeletedKey, ScheduledBackups};
 use strongroom_node::{
     commit::internal_transactions, core::NodeCore, membership::restore::losses::MATERIAL_TABLES,
 };
-use strongroom_state::TransactionVerdict;
 use strongroom_storage_targets::{SegmentFolder, VerifiedBackup, name};
 use strongroom_store_proto::store::BackupPurge;
 
@@ -24,7 +23,7 @@ use super::{
     scheduled::{self, survey_and_record_fork, write_and_verify_backup},
     store::{OwnTimeline, SharedBackupLocation},
 };
-use crate::deleted_keys::records_of_key;
+use crate::deleted_keys::{commit, records_of_key};
 
 /// A purge that has not begun within this time fails. It would give up restore points that nobody
 /// has agreed to.
@@ -90,14 +89,10 @@ pub(super) async fn run_if_requested(core: &Arc<NodeCore>, store: &SharedBackupL
     }
 
     // If this is not recorded, the next leader finds the purge still requested.
-    for _ in 0..limits::DECISIONS_MAX {
-        let Some(secrets) = internal_transactions::secrets_if_leading(core) else { return };
-        let verdict = internal_transactions::commit(core, secrets, |ctx| {
-            model::record_backup_purge(ctx, core.node, &request, &outcome)
-        });
-        if matches!(verdict.await, Ok(None | Some(TransactionVerdict::Admitted))) {
-            return;
-        }
+    let recorded =
+        commit(core, |ctx| model::record_backup_purge(ctx, core.node, &request, &outcome));
+    if let Err(error) = recorded.await {
+        tracing::warn!(%error, "the result of a purge was not recorded");
     }
 }
 
