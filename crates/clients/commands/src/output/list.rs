@@ -11,7 +11,7 @@ use serde::Serialize;
 use strongroom_admin_workflows::csv;
 use strongroom_base::text::printable_json;
 
-use super::{Output, align_right, write_all};
+use super::{Output, write_all};
 
 /// The option by which a list is printed as CSV.
 #[derive(Args, Clone, Copy, Debug, Default)]
@@ -29,8 +29,6 @@ pub(crate) struct ListPrinter {
     json_field: &'static str,
     /// The titles of the table's columns.
     titles: Vec<&'static str>,
-    /// The indices of the table's columns that hold numbers.
-    number_columns: &'static [usize],
     /// The width of each column so far. A column never shrinks, so that the pages line up.
     widths: Vec<u16>,
     /// The first line of the CSV, or `None` if the user did not ask for CSV.
@@ -46,7 +44,6 @@ impl ListPrinter {
             output,
             json_field,
             titles: titles.to_vec(),
-            number_columns: &[],
             widths: vec![0; titles.len()],
             csv_header: None,
             is_open: false,
@@ -62,12 +59,6 @@ impl ListPrinter {
         );
         self.csv_header = arg.csv.then(|| csv::header(columns));
         Ok(self)
-    }
-
-    /// Right-aligns these columns of the table.
-    pub(crate) fn with_number_columns(mut self, columns: &'static [usize]) -> Self {
-        self.number_columns = columns;
-        self
     }
 
     /// Prints one page. Each item is formatted by `json` or by `cells`.
@@ -156,7 +147,6 @@ impl ListPrinter {
     fn table_rows(&mut self, rows: impl Iterator<Item = Vec<Cell>>) -> String {
         let mut table = self.output.table(self.titles.iter().copied());
         table.add_rows(rows);
-        align_right(&mut table, self.number_columns);
         let needed_widths = table.column_max_content_widths();
         let columns = table.column_iter_mut().zip(&mut self.widths).zip(needed_widths);
         for ((column, width), needed) in columns {
