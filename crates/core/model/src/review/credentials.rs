@@ -5,11 +5,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use strongroom_base::PrincipalId;
+use strongroom_store_proto::store::PlainName;
 
 use super::ListRows;
 use crate::{
     Role,
-    access::{access_key_row, authenticate_token},
+    access::{access_key_row, authenticate_token, certificates::RevokedCertificates},
     decision_context::DecisionContext,
     rows::{
         Principal, TokenRecord, UserAccessKey,
@@ -75,10 +76,21 @@ impl TokenIndex {
                 add("an access key".to_owned(), Role::Policy, key.sole_holder);
             }
         }
-        let admits_any = user.allowed_certificates.as_ref().is_none_or(|only| !only.is_empty());
-        if user.certificate_login && admits_any && !user.locked {
+        if user.certificate_login && !user.locked && admits_some_certificate(ctx, user)? {
             add("a client certificate".to_owned(), Role::Policy, true);
         }
         Ok(found)
     }
+}
+
+/// Whether a user's login accepts a certificate that is not revoked. If it is not limited to named
+/// ones, the CA can have issued any number.
+fn admits_some_certificate(ctx: &DecisionContext<'_>, user: &Principal) -> Result<bool, ReadError> {
+    let Some(named) = &user.allowed_certificates else { return Ok(true) };
+    let record = ctx.rows.read_plain_record(PlainName::RevokedCertificates)?;
+    let revoked = record.map(|(revision, bytes)| RevokedCertificates::decode(revision, &bytes));
+    let revoked =
+        revoked.transpose().map_err(|error| ReadError::undecodable(RowTable::Principals, error))?;
+    let revoked = revoked.unwrap_or_default();
+    Ok(named.iter().any(|id| !revoked.contains(*id)))
 }

@@ -121,7 +121,7 @@ impl RemovalCheck<'_> {
 
         if self.after.is_none() {
             if is_approval_rule_on(&mut DecisionReader::for_cluster(ctx))?
-                && (scope.concerns_provider
+                && (scope.concerns_login
                     || has_right_to_approve(earlier, list_earlier_rows, &scope.touched)?)
             {
                 let count = count_approvers(ctx, list_rows)?;

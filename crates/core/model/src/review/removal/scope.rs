@@ -60,7 +60,8 @@ pub(super) struct RemovalScope {
     pub(super) lost_credential: BTreeSet<PrincipalId>,
     /// Every user and role that the change concerns in any way, also deleted ones.
     pub(super) touched: BTreeSet<PrincipalId>,
-    pub(super) concerns_provider: bool,
+    /// Whether an identity provider or a certificate has changed, by which anybody can have signed in.
+    pub(super) concerns_login: bool,
 }
 
 /// The changed objects through which principals have rights or credentials.
@@ -215,8 +216,10 @@ impl RemovalScope {
         use JournalProperty as P;
         let mut renewed = BTreeSet::new();
         for (stored, change) in changes.properties() {
-            self.concerns_provider |=
-                matches!(stored.object, ChangedObject::Named(ObjectKind::Provider, _));
+            self.concerns_login |= matches!(
+                stored.object,
+                ChangedObject::Named(ObjectKind::Provider | ObjectKind::Certificate, _)
+            );
             if let Some((FixedRoleState::TABLE, row)) = stored.row {
                 let state = DecisionReader::for_cluster(present).find::<FixedRoleState>(row)?;
                 shared.revoked_roles.extend(state.map(|state| state.role));
