@@ -180,12 +180,6 @@ impl Kept {
         Total::of(self.rounds.iter().map(|round| &round.cluster))
     }
 
-    /// Whether every round was thrown away.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.rounds.is_empty()
-    }
-
     /// All slices of the echo together.
     #[must_use]
     pub fn echo(&self) -> Total {
