@@ -85,6 +85,8 @@ pub struct EventSearch {
     is_resumed: bool,
     has_ended: bool,
     unconfirmed: UnconfirmedNames,
+    /// The deleted keys that an alias or a tag has brought into the search.
+    deleted_keys: BTreeSet<String>,
 }
 
 impl EventSearch {
@@ -93,7 +95,15 @@ impl EventSearch {
     pub fn new(filter: EventFilter, ascending: bool, page_token: String) -> Self {
         let is_resumed = !page_token.is_empty();
         let unconfirmed = UnconfirmedNames::default();
-        Self { filter, ascending, page_token, is_resumed, has_ended: false, unconfirmed }
+        Self {
+            filter,
+            ascending,
+            page_token,
+            is_resumed,
+            has_ended: false,
+            unconfirmed,
+            deleted_keys: BTreeSet::new(),
+        }
     }
 
     /// Returns the next page of at most `limit` events, or `None` after the last one. A page can be
@@ -119,6 +129,7 @@ impl EventSearch {
         let page = calls.events_page(request).await?;
         let noted = self.unconfirmed.add_page(&self.filter, page.names.as_ref());
         noted.map_err(|message| C::refusal(message.to_owned()))?;
+        self.deleted_keys.extend(page.names.iter().flat_map(|names| names.deleted_key_ids.clone()));
         // All pages must be about the same keys, and finding them by their tag is slow.
         if let Some(names) = &page.names
             && self.filter.tag.take().is_some()
@@ -133,10 +144,16 @@ impl EventSearch {
         }
     }
 
-    /// Returns the token with which the search continues, or an empty string after its last page.
+    /// Returns a sentence about the deleted keys in the search, whose names may have a new owner.
     #[must_use]
-    pub fn page_token(&self) -> &str {
-        &self.page_token
+    pub fn deleted_keys_note(&self) -> Option<String> {
+        let ids: Vec<_> = self.deleted_keys.iter().map(String::as_str).collect();
+        (!ids.is_empty()).then(|| {
+            format!(
+                "this search includes deleted keys that had the alias or tag: {}",
+                ids.join(", ")
+            )
+        })
     }
 
     /// Returns what the reader must know about the names of a search that has stopped.

@@ -21,7 +21,7 @@ use std::{
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use strongroom_admin_workflows::{
-    event_search::{self, UnconfirmedNames},
+    event_search::{self, EventSearch, UnconfirmedNames},
     events,
 };
 use strongroom_audit_export::JsonEvent;
@@ -260,6 +260,13 @@ fn warn_of_gaps(page: &strongroom_client::proto::ListEventsResponse) {
              than its backup. See them with `strongroom audit list --lost-history {}`",
             printable(history)
         );
+    }
+}
+
+/// Tells a person which deleted keys a search has included.
+fn note_deleted_keys(output: Output, search: &EventSearch) {
+    if let Some(note) = search.deleted_keys_note().filter(|_| !output.is_json()) {
+        eprintln!("note: {}", printable(&note));
     }
 }
 

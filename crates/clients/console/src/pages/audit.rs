@@ -297,6 +297,9 @@ impl AuditLogPage {
         let mut search = EventSearch::new(filter.clone(), false, self.query.page.clone());
         let limit = if self.query.charts { CHARTED_EVENTS_MAX } else { EVENTS_PER_PAGE };
         let found = collect_events(api, &mut search, limit).await?;
+        if let Some(note) = search.deleted_keys_note() {
+            self.problem = format!("Note that {note}.");
+        }
         if let Some(warning) = search.warning() {
             self.problem = format!("So far, {warning}.");
         }

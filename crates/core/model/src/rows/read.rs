@@ -137,7 +137,8 @@ impl ReadError {
     }
 
     /// Builds the error for a decision that was [abandoned](RowSource::is_abandoned).
-    pub(crate) fn abandoned(table: RowTable) -> Self {
+    #[must_use]
+    pub fn abandoned(table: RowTable) -> Self {
         Self { table, source: Box::new(DecisionAbandoned) }
     }
 

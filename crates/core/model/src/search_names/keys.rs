@@ -7,11 +7,11 @@ use strongroom_base::KeyId;
 use strongroom_operations::Reason;
 
 use crate::{
-    AuthenticatedCaller, DecisionContext, KeyReadScope, KeyReference, ListRows, ReadError,
-    ReadOutcome, ReadSet, Refusal, RowId, RowTable,
+    AuthenticatedCaller, DecisionContext, FoundRow, KeyReadScope, KeyReference, ListRows,
+    ReadError, ReadOutcome, ReadSet, Refusal, RowId, RowTable,
     decision::or_return,
     earlier_key_of_alias, find_deleted_key,
-    rows::{Alias, DeletedKeyId, DeletedKeyNotes, DeletedKeyTags, Key, KeyTags},
+    rows::{Alias, DeletedKeyId, DeletedKeyNotes, DeletedKeyTags, Key, KeyTags, Row},
 };
 
 /// The most keys in one search. Each costs a look-up in the index for every few hundred events.
@@ -47,6 +47,8 @@ pub struct SearchedKeys {
     pub by_earlier_alias: BTreeMap<KeyId, BTreeSet<String>>,
     /// Those of `ids` that have the tag.
     pub tagged: BTreeSet<KeyId>,
+    /// Those of `ids` that are deleted, and were found by an alias or the tag.
+    pub deleted: BTreeSet<KeyId>,
     /// Those of `ids` of which the state knows nothing.
     pub unconfirmed: BTreeSet<KeyId>,
 }
@@ -86,6 +88,8 @@ impl KeySelection {
 
     /// Checks that the caller may perform `operation` on the selected keys, and resolves them. If the
     /// caller may read only single keys, the scope names one of them.
+    ///
+    /// Of [`RowTable::KeyTags`], `list_rows` may leave out the rows that can't have the tag.
     pub fn resolve(
         &self,
         ctx: &DecisionContext<'_>,
@@ -190,6 +194,7 @@ impl KeyResolver<'_> {
         if target.is_none() && deleted.is_empty() {
             return self.add_unknown_alias(reference, alias);
         }
+        self.note_deleted(&deleted)?;
         self.keys.ids.extend(deleted);
         let Some((target, name)) = target.zip(reference.alias()) else { return Ok(Ok(())) };
         if let Some(denial) = self.denial_of(reference)? {
@@ -239,9 +244,10 @@ impl KeyResolver<'_> {
     }
 
     fn add_tag(&mut self, name: &str, value: &str) -> ReadOutcome<()> {
-        let mut ids = self.deleted_keys_with_tag(name, value)?;
+        let mut ids = self.readable(self.deleted_keys_with_tag(name, value)?)?;
+        self.note_deleted(&ids)?;
         for id in self.ids_in(RowTable::KeyTags)? {
-            let tags = ReadSet::default().find::<KeyTags>(self.ctx.rows, RowId::key(id))?;
+            let tags = self.scanned_row::<KeyTags>(id)?;
             if tags.is_some_and(|tags| has_tag(&tags, name, value)) {
                 ids.push(id);
             }
@@ -255,9 +261,20 @@ impl KeyResolver<'_> {
         Ok(Ok(()))
     }
 
+    /// Notes those of `ids` that are deleted. A name can have passed from them to another tenant.
+    fn note_deleted(&mut self, ids: &[KeyId]) -> Result<(), ReadError> {
+        for id in ids {
+            // The labels of a key are saved already when its deletion is scheduled.
+            if find_deleted_key(self.ctx, DeletedKeyId::new(*id, None))?.is_some() {
+                self.keys.deleted.insert(*id);
+            }
+        }
+        Ok(())
+    }
+
     /// Returns whether the state shows that a key or KMIP object with this id has existed.
     fn is_known(&self, id: KeyId) -> Result<bool, ReadError> {
-        Ok(ReadSet::default().find::<Key>(self.ctx.rows, RowId::key(id))?.is_some()
+        Ok(self.scanned_row::<Key>(id)?.is_some()
             || find_deleted_key(self.ctx, DeletedKeyId::new(id, None))?.is_some()
             || self.ids_in(RowTable::KmipObjects)?.contains(&id))
     }
@@ -280,8 +297,7 @@ impl KeyResolver<'_> {
         if self.deleted_by_alias.is_none() {
             let mut by_alias = BTreeMap::<_, Vec<_>>::new();
             for id in self.deleted_keys_in(RowTable::DeletedKeyNotes)? {
-                let notes =
-                    ReadSet::default().find::<DeletedKeyNotes>(self.ctx.rows, RowId::key(id))?;
+                let notes = self.scanned_row::<DeletedKeyNotes>(id)?;
                 for alias in notes.iter().flat_map(|notes| &notes.aliases) {
                     by_alias.entry(alias.clone()).or_default().push(id);
                 }
@@ -295,12 +311,20 @@ impl KeyResolver<'_> {
     fn deleted_keys_with_tag(&self, name: &str, value: &str) -> Result<Vec<KeyId>, ReadError> {
         let mut ids = Vec::new();
         for id in self.deleted_keys_in(RowTable::DeletedKeyTags)? {
-            let tags = ReadSet::default().find::<DeletedKeyTags>(self.ctx.rows, RowId::key(id))?;
+            let tags = self.scanned_row::<DeletedKeyTags>(id)?;
             if tags.is_some_and(|tags| has_tag(&tags.0, name, value)) {
                 ids.push(id);
             }
         }
         Ok(ids)
+    }
+
+    /// Reads a key's row as one of many, and stops if nobody waits for the search any more.
+    fn scanned_row<T: Row>(&self, id: KeyId) -> Result<Option<FoundRow<T>>, ReadError> {
+        if self.ctx.rows.is_abandoned() {
+            return Err(ReadError::abandoned(RowTable::Keys));
+        }
+        ReadSet::default().find(self.ctx.rows, RowId::key(id))
     }
 
     /// Returns the denial if the caller may not read about this key.

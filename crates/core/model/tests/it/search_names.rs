@@ -71,6 +71,7 @@ fn a_deleted_key_is_found_by_its_alias_its_tag_and_the_start_of_its_id() {
     for name in ["alias/acme", "tenant=acme"] {
         assert_eq!(ids(&world, &root, name), Ok([deleted, successor].into()), "{name}");
     }
+    assert_eq!(search(&world, &root, "tenant=acme").ok().unwrap().deleted, [deleted].into());
     assert_eq!(ids(&world, &root, "alias/acmee"), Err(Reason::AliasNotFound));
     assert_eq!(ids(&world, &root, "tenant=acmee"), Err(Reason::KeyNotFound));
 }

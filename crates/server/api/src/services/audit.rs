@@ -98,17 +98,14 @@ struct AuditEventPage {
     lost_histories: Vec<String>,
     /// The filter's names that neither the state nor this page has shown to exist.
     unconfirmed: UnconfirmedNames,
-    /// The keys that the filter's tag has selected.
-    tagged_key_ids: Vec<String>,
+    /// The keys that the filter's aliases and tag have selected.
+    selected: v1::SearchedNames,
 }
 
 impl AuditEventPage {
     /// Tells the client what the names in `filter` stand for.
     fn searched_names(&self, filter: &AuditEventFilter) -> v1::SearchedNames {
-        v1::SearchedNames {
-            unconfirmed: self.unconfirmed.texts(filter),
-            tagged_key_ids: self.tagged_key_ids.clone(),
-        }
+        v1::SearchedNames { unconfirmed: self.unconfirmed.texts(filter), ..self.selected.clone() }
     }
 }
 

@@ -123,6 +123,7 @@ pub(super) async fn run(args: ListArgs, session: &CommandSession) -> anyhow::Res
         Some(table) => table.finish(output)?,
         None => list.finish_with(&summary)?,
     }
+    super::note_deleted_keys(output, &search);
     warning.iter().for_each(|warning| eprintln!("warning: {}", printable(warning)));
     if !summary.next_page_token.is_empty() && !output.is_json() {
         let token = printable(&summary.next_page_token);

@@ -95,6 +95,7 @@ pub(super) async fn print_audit_stats(
             count_event(&mut counts, args.by, event);
         }
     }
+    super::note_deleted_keys(output, &search);
     let mut counts: Vec<_> =
         counts.into_iter().map(|(name, count)| EventCounts { name, ..count }).collect();
     counts.sort_by_key(|count| std::cmp::Reverse(count.operations));

@@ -83,7 +83,7 @@ pub(super) fn search_audit_events(
         unreadable_events: 0,
         lost_histories: Vec::new(),
         unconfirmed: resolved_filter.unconfirmed_names(&reader, size)?,
-        tagged_key_ids: resolved_filter.tagged_key_ids(),
+        selected: resolved_filter.selected_names(),
     };
     let mut page_search = AuditPageSearch {
         core,

@@ -6,10 +6,13 @@ use strongroom_audit::{AuditLeaf, Operation};
 use strongroom_base::{AuditSequence, KeyId, PrincipalId};
 use strongroom_model::{
     self as model, AuditRetentionState, AuthenticatedCaller, DecisionContext, EarlierHistory,
-    KeyReadScope, ReadOutcome,
+    KeyFilter, KeyReadScope, ReadError, ReadOutcome, RowId, RowTable,
     search_names::{CallerDetail, CallerName, SearchedCaller, SearchedKeys},
 };
-use strongroom_node::core::NodeCore;
+use strongroom_node::{
+    core::NodeCore,
+    replica::key_index::{KeyIndexReader, ZONES},
+};
 use strongroom_state::{ScanOrder, TablesError, TablesReader, leaves_by_key};
 use strongroom_wire::v1;
 
@@ -60,7 +63,10 @@ impl ResolvedAuditFilter {
         operation: Operation,
         filter: &AuditEventFilter,
     ) -> ReadOutcome<Self> {
-        let list_rows = |table| core.replica.all_row_ids(table);
+        let list_rows = |table| match &filter.keys.tag {
+            Some(tag) if table == RowTable::KeyTags => candidates_for_tag(core, ctx, tag),
+            _ => core.replica.all_row_ids(table),
+        };
         let (scope, keys) = match filter.keys.resolve(ctx, reader, operation, &list_rows)? {
             Ok(resolved) => resolved,
             Err(refusal) => return Ok(Err(refusal)),
@@ -137,9 +143,14 @@ impl ResolvedAuditFilter {
         Ok(names)
     }
 
-    /// Returns the keys that the filter's tag has selected.
-    pub(super) fn tagged_key_ids(&self) -> Vec<String> {
-        self.keys.iter().flat_map(|keys| &keys.tagged).map(ToString::to_string).collect()
+    /// Tells the client which keys the filter's aliases and tag have selected.
+    pub(super) fn selected_names(&self) -> v1::SearchedNames {
+        let texts = |ids: &BTreeSet<KeyId>| ids.iter().map(ToString::to_string).collect();
+        self.keys.as_ref().map_or_else(v1::SearchedNames::default, |keys| v1::SearchedNames {
+            unconfirmed: Vec::new(),
+            tagged_key_ids: texts(&keys.tagged),
+            deleted_key_ids: texts(&keys.deleted),
+        })
     }
 
     /// Returns whether an audit record's unencrypted leaf has a key and a principal that can match.
@@ -173,6 +184,29 @@ impl ResolvedAuditFilter {
         };
         Some(keys_of(leaf).filter(is_selected).map(ToString::to_string).collect())
     }
+}
+
+/// Returns the rows of the keys that may have a tag, from the node's index of keys.
+fn candidates_for_tag(
+    core: &NodeCore,
+    ctx: &DecisionContext<'_>,
+    (name, value): &(String, String),
+) -> Result<Vec<RowId>, ReadError> {
+    let filter = KeyFilter::default().with_tag("filter.tag", name.clone(), vec![value.clone()]);
+    // If the node was sealed meanwhile, the caller gets that error instead of the result.
+    let (Ok(filter), Some(secrets)) = (filter, core.lifecycle.secrets()) else {
+        return Ok(Vec::new());
+    };
+    let reader = KeyIndexReader::new(core, &secrets);
+    let mut rows = Vec::new();
+    for zone in 0..ZONES {
+        if ctx.rows.is_abandoned() {
+            return Err(ReadError::abandoned(RowTable::KeyTags));
+        }
+        let found = core.replica.key_index.candidates(zone, &filter, None, &reader)?;
+        rows.extend(found.ids.into_iter().map(RowId::key));
+    }
+    Ok(rows)
 }
 
 fn keys_of(leaf: &AuditLeaf) -> impl Iterator<Item = &KeyId> {
