@@ -266,7 +266,7 @@ async fn garage_works_and_no_file_of_the_archive_is_replaced() {
     let place = store.place("taken");
     shell(&site).expect_output(
         &format!("backup schedule set {}", place.replace(" --region garage", "")),
-        0,
+        1,
         "--region",
     );
     shell(&site).expect_output(&format!("audit archive set {place}"), 0, "");
