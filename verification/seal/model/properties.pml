@@ -28,7 +28,7 @@ byte kept_sealed;     /* nodes that have acknowledged `seal`, and got no shares 
 
 /*
  * Rust: server/jobs/src/backup.rs seal_epoch_of_last_rekey
- * Rust: server/diagnosis/src/warnings.rs warning_conditions
+ * Rust: server/diagnosis/src/warnings.rs storage_conditions
  */
 #define REKEYED(r) (r.first_epoch < epoch_of[r.root] && r.seal_revision > base)
 #define WARNS(r) (REKEYED(r) && r.saved_epoch < epoch_of[r.root] && DOES(status_warns))

@@ -71,7 +71,7 @@ pub(super) fn decide_items_of_event<T, R>(
     mut item: impl FnMut(&mut DecisionReader<'_>, &T) -> CheckedResource<R>,
     version: impl Fn(&R) -> KeyVersion,
 ) -> Result<DecisionOutcome<BatchResults<R>>, ReadError> {
-    let (ctx, operation) = (reader.ctx, event.operation);
+    let (ctx, operation) = (reader.ctx, event.operation());
     let count = u32::try_from(items.len()).expect("bounded by BATCH_ITEMS_MAX");
     let event = event.with_item_count(count);
     let proof = or_refuse!(reader, event, permit_batch(caller, operation));
