@@ -125,9 +125,7 @@ async fn list_versions(session: &CommandSession, key_id: &str) -> anyhow::Result
 }
 
 fn was_used_recently(version: &KeyRotation, now_ms: u64) -> bool {
-    // The time is 0 if the audit event of the last use can't be read, so that use may be recent.
-    let is_recent = now_ms.saturating_sub(version.last_used_ms) < RECENT_USE_DAYS * 86_400_000;
-    version.use_count > 0 && (is_recent || version.last_used_ms == 0)
+    now_ms.saturating_sub(version.last_used_ms) < RECENT_USE_DAYS * 86_400_000
 }
 
 fn last_use_line(version: &KeyRotation) -> String {
