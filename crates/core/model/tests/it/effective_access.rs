@@ -145,10 +145,12 @@ impl Cluster {
     }
 }
 
+type RowCache = BTreeMap<(RowTable, RowId), Option<Arc<DecryptedRow>>>;
+
 /// One state of a cluster. It counts the rows that are read or listed, and caches them as a node does.
 struct CountedRows {
     view: View,
-    cache: RefCell<BTreeMap<(RowTable, RowId), Option<Arc<DecryptedRow>>>>,
+    cache: RefCell<RowCache>,
     count: Cell<usize>,
 }
 

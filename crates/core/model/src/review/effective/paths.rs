@@ -70,8 +70,6 @@ pub struct EffectivePath {
     pub lacks_credential: bool,
     /// The fixed role of the credential that the path needs.
     pub(crate) credential_role: Role,
-    /// The statement or grant that allows the actions, or the step if there is one.
-    pub(crate) origin: PathOrigin,
 }
 
 impl EffectivePath {
@@ -442,7 +440,6 @@ impl FoundPaths<'_> {
             session_name: String::new(),
             lacks_credential: false,
             credential_role: authenticated.role,
-            origin: path.origin.clone(),
         }
     }
 

@@ -61,6 +61,7 @@ async fn rows_read(site: &Site) -> u64 {
 }
 
 /// Applies a file in which each application has its own key. Returns the rows that each command reads.
+#[expect(clippy::print_stderr, reason = "the test reports what it has measured")]
 async fn rows_of_commands(count: usize) -> [u64; 4] {
     let site = Site::new("many-applications").await;
     let of_key = when(
