@@ -69,6 +69,7 @@ impl<'a> RowConverter<'a> {
     }
 
     /// Returns the rows that take the place of a row in the new state.
+    #[expect(clippy::too_many_lines, reason = "one match names every type of row")]
     pub fn convert(
         &mut self,
         id: RowId,

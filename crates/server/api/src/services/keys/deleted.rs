@@ -237,8 +237,7 @@ fn deletion_message(
 ) -> v1::KeyDeletion {
     let DeletedKeyListing { record, aliases, hides_aliases, tags } = listing;
     let (key, millis) = (&record.key, |time: Option<UnixMillis>| time.map_or(0, |time| time.0));
-    let waiting =
-        Some(record.progress).filter(|_| record.destruction.is_none()).unwrap_or_default();
+    let waiting = if record.destruction.is_none() { record.progress } else { <_>::default() };
     let tag = |(tag_key, tag_value)| v1::Tag { tag_key, tag_value };
     v1::KeyDeletion {
         key_id: key.id.to_string(),
