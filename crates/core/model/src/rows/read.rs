@@ -17,7 +17,7 @@ use strongroom_store_proto::store;
 
 use crate::rows::{
     Row, TypedRow,
-    cluster::RecordError,
+    cluster::{EarlierHistory, RecordError},
     tables::{RowId, RowTable},
 };
 
@@ -65,6 +65,12 @@ pub trait RowSource {
 
     /// Returns when an audit record was committed, in cluster time, or `None` if that is not known.
     fn committed_at(&self, _record: AuditSequence) -> Result<Option<UnixMillis>, ReadError> {
+        Ok(None)
+    }
+
+    /// Returns when the restore that ended an earlier history took place, or `None` if that is not
+    /// known. Its audit record was "committed" earlier, at the restored point.
+    fn restored_at(&self, _earlier: &EarlierHistory) -> Result<Option<UnixMillis>, ReadError> {
         Ok(None)
     }
 

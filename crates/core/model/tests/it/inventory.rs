@@ -2,18 +2,19 @@
 
 use std::sync::Arc;
 
-use strongroom_base::{KeyId, Revision};
+use strongroom_base::{KeyId, Revision, UnixMillis};
 use strongroom_crypto::TokenSecret;
 use strongroom_model::{
-    DecisionContext, DecryptedRow, EarlierHistory, KeyCandidates, KeyFilter, KeyInventory,
-    KeyListing, KeySearch, KeyVerdict, PolicyHolder, ReadError, Role, RowId, RowSource, RowTable,
-    UncheckedCause, create_alias, rotate_key_on_demand, update_alias,
+    AttemptMetadata, DecisionContext, DecryptedRow, EarlierHistory, KeyCandidates, KeyFilter,
+    KeyInventory, KeyListing, KeySearch, KeyVerdict, PolicyHolder, ReadError, Role, RowId,
+    RowSource, RowTable, UncheckedCause, create_alias, encode_transaction, rotate_key_on_demand,
+    update_alias,
 };
 use strongroom_state::TransactionVerdict;
 
 use crate::{
     policies::{statement, user},
-    world::{World, alias, key_ref},
+    world::{World, alias, circumstances, key_ref},
 };
 
 const DAY_SECONDS: u64 = 86_400;
@@ -68,6 +69,26 @@ impl World {
         token
     }
 
+    /// Acts as if the present state were a backup that is restored after this many days. As in a
+    /// real restore, the first record has the backup's cluster time, and the node's later time.
+    pub(crate) fn restore_after_days(&mut self, root: &TokenSecret, days: u64) {
+        let (audit_size, key) = (self.events(), self.first_key());
+        let node_time = UnixMillis(self.stamp + days * DAY_SECONDS * 1000);
+        // An administrator may not use keys, so this only leaves a record.
+        let refused = self.data_key(root, &key_ref(key), &[]).decision;
+        let metadata = AttemptMetadata { node_time, ..circumstances() };
+        let encoded = encode_transaction(&refused, &metadata, [7; _], &mut self.now).unwrap();
+        assert_eq!(self.propose_encoded(vec![encoded]), [TransactionVerdict::Admitted]);
+        self.stamp = node_time.0;
+        self.now.cluster.earlier_histories.push(EarlierHistory {
+            history: self.now.cluster.history,
+            last_revision: Revision::ABSENT,
+            audit_size,
+            highest_node: 0,
+            exposed_audit_key: None,
+        });
+    }
+
     fn use_and_rotate(&mut self, root: &TokenSecret, key: KeyId) {
         let app = self.token(root, "app", Role::User, 0);
         let used = self.data_key(&app, &key_ref(key), &[]);
@@ -110,15 +131,8 @@ fn a_key_is_not_called_unused_if_a_restore_may_have_lost_its_uses() {
     let (mut world, root) = World::new();
     let key = world.key(&root);
     world.pass_days(&root, 100);
-    let audit_size = world.events() - 1;
+    world.restore_after_days(&root, 40);
     world.pass_days(&root, 10);
-    world.now.cluster.earlier_histories.push(EarlierHistory {
-        history: world.now.cluster.history,
-        last_revision: Revision::ABSENT,
-        audit_size,
-        highest_node: 0,
-        exposed_audit_key: None,
-    });
     assert_eq!(world.is_found(&root, key, &unused(11)), Err(UncheckedCause::Restore));
     assert_eq!(world.is_found(&root, key, &unused(9)), Ok(true));
 }

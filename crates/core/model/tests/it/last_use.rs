@@ -45,6 +45,14 @@ fn days_count_from_the_last_use_or_else_from_the_creation() {
 }
 
 #[test]
+fn days_count_from_a_restore_and_not_from_its_backup() {
+    let (mut world, root, _, key) = protected();
+    world.restore_after_days(&root, 40);
+    assert!(world.disable_after(30, &root, key).result.is_err());
+    assert!(world.disable_after(1, &root, key).result.is_ok());
+}
+
+#[test]
 fn a_use_that_commits_first_supersedes_the_decision_also_in_the_same_batch() {
     let (mut world, root, app, key) = protected();
     let disabled = world.disable_after(31, &root, key);

@@ -4,7 +4,7 @@
 use std::{cell::RefCell, rc::Rc, sync::Arc};
 
 use prost::Message;
-use strongroom_audit::Operation;
+use strongroom_audit::{AuditLeaf, Operation};
 use strongroom_base::{
     AttemptId, AuditSequence, BarrierEpoch, ClusterId, HistoryId, KeyId, LogIndex, NodeId,
     RequestId, Revision, SealEpoch, TokenId, UnixMillis,
@@ -15,10 +15,10 @@ use strongroom_crypto::{
 };
 use strongroom_model::{
     AliasName, AttemptMetadata, AuthenticatedCaller, AuthenticationFailure, ClusterInfo, CreateKey,
-    CreateToken, Decision, DecisionContext, DecisionOutcome, DecryptedRow, EventView, InitInput,
-    InitTokenDigest, KeyReference, LeftoverRow, ListScope, NameIndex, ObservedRowVersion,
-    Partition, PresentedCredentials, PrincipalName, ReadError, Refusal, Region, Role, RowId,
-    RowSource, RowTable, ScheduledKeyTask, SealConfig, SealRecordRevisions, Tags,
+    CreateToken, Decision, DecisionContext, DecisionOutcome, DecryptedRow, EarlierHistory,
+    EventView, InitInput, InitTokenDigest, KeyReference, LeftoverRow, ListScope, NameIndex,
+    ObservedRowVersion, Partition, PresentedCredentials, PrincipalName, ReadError, Refusal, Region,
+    Role, RowId, RowSource, RowTable, ScheduledKeyTask, SealConfig, SealRecordRevisions, Tags,
     TransactionEncryptor, TypedRow, authenticate, complete_unseal, create_initial_state,
     create_key, create_token, encode_leaf_only, encode_transaction, perform_due_tasks,
 };
@@ -112,6 +112,11 @@ impl RowSource for View {
 
     fn committed_at(&self, record: AuditSequence) -> Result<Option<UnixMillis>, ReadError> {
         Ok(audit_leaf(&self.tables, record).unwrap().map(|leaf| leaf.committed_at))
+    }
+
+    fn restored_at(&self, earlier: &EarlierHistory) -> Result<Option<UnixMillis>, ReadError> {
+        let stored = audit_leaf(&self.tables, AuditSequence(earlier.audit_size)).unwrap();
+        Ok(stored.map(|stored| AuditLeaf::decode(&stored.leaf).unwrap().node_time))
     }
 }
 

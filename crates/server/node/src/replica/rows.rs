@@ -11,10 +11,13 @@ use std::sync::{
 
 use parking_lot::RwLock;
 use quick_cache::{Weighter, sync::Cache};
+use strongroom_audit::AuditLeaf;
 use strongroom_base::{AuditSequence, KeyId, LogIndex, Revision, UnixMillis, limits};
 use strongroom_crypto::{KeyMaterial, ParsedPrivateKey};
-use strongroom_model::{DecryptedRow, NameIndex, ReadError, RowId, RowSource, RowTable};
-use strongroom_state::{ScanOrder, TablesError, new_material};
+use strongroom_model::{
+    DecryptedRow, EarlierHistory, NameIndex, ReadError, RowId, RowSource, RowTable,
+};
+use strongroom_state::{ScanOrder, TablesError, TablesReader, new_material};
 use strongroom_storage::StateDb;
 use strongroom_store_proto::store::{self, guard::Expect};
 
@@ -236,6 +239,10 @@ impl RowSource for RowView<'_> {
         Ok(leaf.map_err(to_read_error)?.map(|leaf| leaf.committed_at))
     }
 
+    fn restored_at(&self, earlier: &EarlierHistory) -> Result<Option<UnixMillis>, ReadError> {
+        restore_time(&self.state.latest().reader(), earlier).map_err(to_read_error)
+    }
+
     fn read_plain_record(
         &self,
         name: store::PlainName,
@@ -286,6 +293,16 @@ impl RowSource for RowView<'_> {
     fn is_abandoned(&self) -> bool {
         self.deadline.as_ref().is_some_and(WorkDeadline::has_expired)
     }
+}
+
+/// Returns when the restore that ended an earlier history took place, by the clock of its node.
+pub(crate) fn restore_time(
+    tables: &impl TablesReader,
+    earlier: &EarlierHistory,
+) -> Result<Option<UnixMillis>, TablesError> {
+    let stored = strongroom_state::audit_leaf(tables, AuditSequence(earlier.audit_size))?;
+    let leaf = stored.and_then(|stored| AuditLeaf::decode(&stored.leaf).ok());
+    Ok(leaf.map(|leaf| leaf.node_time))
 }
 
 /// Converts a failure to read the state to the error that decisions expect. It always names the

@@ -6,6 +6,7 @@ use strongroom_base::{AuditSequence, KeyId, LogIndex, Revision, UnixMillis};
 use strongroom_store_proto::store::PlainName;
 
 use crate::{
+    EarlierHistory,
     decision::{Decision, RowChange},
     rows::{
         read::{DecryptedRow, ReadError, ReadSet, RowSource},
@@ -83,6 +84,10 @@ impl RowSource for RowOverlay<'_> {
 
     fn committed_at(&self, record: AuditSequence) -> Result<Option<UnixMillis>, ReadError> {
         self.state.committed_at(record)
+    }
+
+    fn restored_at(&self, earlier: &EarlierHistory) -> Result<Option<UnixMillis>, ReadError> {
+        self.state.restored_at(earlier)
     }
 
     fn material_created_after(&self, index: LogIndex) -> Result<Vec<RowId>, ReadError> {

@@ -179,6 +179,13 @@ fn days_without_use(reader: &mut DecisionReader<'_>, key: &Key) -> Result<i64, R
     for record in last.into_iter().chain(restore) {
         since = since.max(ctx.rows.committed_at(record)?.unwrap_or(now));
     }
+    // The restore's record has the time of the backup. Members of the previous release count from
+    // that, and all must decide alike.
+    if let Some(earlier) = ctx.cluster.earlier_histories.last()
+        && ctx.cluster.is_migrated()
+    {
+        since = since.max(ctx.rows.restored_at(earlier)?.unwrap_or(now));
+    }
     let days = now.0.saturating_sub(since.0) / days_to_ms(1);
     // Further uses can't change a result of zero, so they must not keep a busy key from being
     // disabled.

@@ -10,6 +10,7 @@ use strongroom_base::{AuditSequence, KeyId, Revision, UnixMillis};
 
 use super::{find_record, labels::KeyLabels};
 use crate::{
+    EarlierHistory,
     access::{
         AuthenticatedCaller,
         rights::{AccessRequest, AccessTarget, permit},
@@ -93,5 +94,9 @@ impl RowSource for RowsWithLabels<'_> {
 
     fn committed_at(&self, record: AuditSequence) -> Result<Option<UnixMillis>, ReadError> {
         self.state.committed_at(record)
+    }
+
+    fn restored_at(&self, earlier: &EarlierHistory) -> Result<Option<UnixMillis>, ReadError> {
+        self.state.restored_at(earlier)
     }
 }

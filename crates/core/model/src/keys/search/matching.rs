@@ -4,7 +4,7 @@
 //! caller may not read. Which of the three it is never depends on such a detail.
 
 use strongroom_audit::Operation;
-use strongroom_base::{AuditSequence, KeyId, UnixMillis};
+use strongroom_base::{KeyId, UnixMillis};
 use strongroom_policy::Action;
 
 use super::{
@@ -289,7 +289,7 @@ impl<'a> KeySearch<'a> {
     /// Returns when the cluster was last restored from a backup, if it ever was.
     fn cluster_restored(&self) -> Result<Option<UnixMillis>, ReadError> {
         let Some(earlier) = self.ctx.cluster.earlier_histories.last() else { return Ok(None) };
-        let restored = self.ctx.rows.committed_at(AuditSequence(earlier.audit_size))?;
+        let restored = self.ctx.rows.restored_at(earlier)?;
         Ok(Some(restored.unwrap_or_else(|| self.ctx.now())))
     }
 

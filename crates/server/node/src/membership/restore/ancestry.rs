@@ -57,9 +57,7 @@ pub fn restored_at(
     tables: &impl TablesReader,
     earlier: &EarlierHistory,
 ) -> Result<UnixMillis, TablesError> {
-    let stored = strongroom_state::audit_leaf(tables, AuditSequence(earlier.audit_size))?;
-    let leaf = stored.and_then(|stored| AuditLeaf::decode(&stored.leaf).ok());
-    Ok(leaf.map(|leaf| leaf.node_time).unwrap_or_default())
+    Ok(crate::replica::rows::restore_time(tables, earlier)?.unwrap_or_default())
 }
 
 /// Returns the leaf (the public part) of an audit record, if it is stored and its operation
