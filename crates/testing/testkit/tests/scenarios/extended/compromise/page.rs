@@ -101,6 +101,10 @@ fn new_key(site: &Site, flags: &str) -> String {
     site.json(&format!("key create {flags}"))["key_metadata"]["key_id"].as_str().unwrap().to_owned()
 }
 
+fn deletion_date(site: &Site, key: &str) -> u64 {
+    site.json(&format!("key describe {key}"))["key_metadata"]["deletion_date_ms"].as_u64().unwrap()
+}
+
 async fn start_gateway(site: &Site, desk: &Desk, token: &str) -> GatewayProcess {
     let store = format!("[store]\ndirectory = {:?}", desk.path("objects"));
     fs::create_dir_all(desk.path("objects")).unwrap();
@@ -240,12 +244,7 @@ async fn the_page_recovers_a_cluster_with_one_of_everything_and_locks_the_attack
     );
     let events = evidence::all_events(&old.administrator()).await.unwrap();
     prune_into_archive(&old, &desk).await;
-    let deletion_date = |site: &Site| {
-        site.json(&format!("key describe {doomed}"))["key_metadata"]["deletion_date_ms"]
-            .as_u64()
-            .unwrap()
-    };
-    let old_deletion_date = deletion_date(&old);
+    let old_deletion_date = deletion_date(&old, &doomed);
 
     let (new, token) = desk.recover(&old.cluster).await;
     let review = desk.read("review.txt");
@@ -257,7 +256,7 @@ async fn the_page_recovers_a_cluster_with_one_of_everything_and_locks_the_attack
     ] {
         assert!(review.contains(expected), "{expected}: {review}");
     }
-    assert!(deletion_date(&new) > old_deletion_date + 20 * 86_400_000);
+    assert!(deletion_date(&new, &doomed) > old_deletion_date + 20 * 86_400_000);
 
     play_the_attacker(&desk, [&old, &new], &access_key, &session).await;
     let database = KmipTestClient::named(&new.cluster, "database").unwrap();
