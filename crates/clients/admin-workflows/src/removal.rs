@@ -70,7 +70,8 @@ pub struct RemainingCredentials {
     pub kinds: Vec<String>,
 }
 
-/// What remains after a removal. If it has no warnings, the access is gone.
+/// What remains after a removal. If it has no warnings, the access is gone, or the change itself has
+/// given it in another way.
 #[derive(Default)]
 pub struct RemovalReport {
     pub outcome: Outcome,

@@ -83,7 +83,9 @@ fn remaining_shapes<'a>(
         // Steps are listed only for an action that is lacking, so an old one can appear now.
         let is_left_alone = before.contains_key(*shape) || shape.step.is_some();
         let is_alternative = |lost: &&PathShape| lost.is_use() || lost.step == shape.step;
-        is_left_alone && !is_edited(shape) && lost.iter().any(is_alternative)
+        // Of several paths from an edited document, it is not known which one has changed.
+        let is_only_edited_path = is_edited(shape) && count(after, shape) == 1;
+        is_left_alone && !is_only_edited_path && lost.iter().any(is_alternative)
     };
     after.keys().filter(remains).collect()
 }
@@ -230,6 +232,7 @@ mod tests {
             ("a Deny narrows every path", "a b", "a?tenant b?tenant", ""),
             ("a condition is dropped", "a?tenant b", "a b", ""),
             ("a condition gets other values", "edited?tenant b", "edited?tenant b", "b"),
+            ("one of two conditions does", "edited?t edited?t", "edited?t edited?t", "edited?t"),
             ("a step is left", "a", "b>kms:CreateGrant", "b>kms:CreateGrant"),
             ("a role is closed", "a>sts:AssumeRole b?tenant", "b?tenant", "b?tenant"),
             ("another step ends", "a>kms:CreateGrant b?tenant", "b?tenant", ""),
