@@ -207,7 +207,7 @@ impl ProvenEvent {
     fn parse_verified(text: &str, key: &VerifierKey) -> Result<Self, CertificateError> {
         let (receipt, _) = AuditReceipt::parse_verified(text, key)?;
         // A note may have further signatures that nobody checks. Their names could be any message.
-        if receipt.checkpoint.lines().count() != CHECKPOINT_LINES {
+        if receipt.checkpoint.lines().count() != CHECKPOINT_LINES || !text.ends_with('\n') {
             return Err(NoteError::Malformed.into());
         }
         let record = ArchivedRecord::from_entry(&receipt.entry).ok_or(NoteError::Malformed)?;

@@ -90,6 +90,7 @@ impl World {
 
     fn let_days_pass(&mut self, root: &TokenSecret, days: u64) {
         self.stamp += days * DAY_MS;
+        self.now.node_time = UnixMillis(self.stamp);
         self.key(root);
     }
 
@@ -160,6 +161,7 @@ fn nothing_is_written_beside_the_previous_release_and_its_schedulings_get_a_reco
     assert_eq!(label_texts(&world.deletion_of(late, None).unwrap()), ["alias/late", "tenant=late"]);
 
     // Nobody has counted the backups from before the upgrade, which a newer key can't be in.
+    world.let_days_pass(&root, 1);
     let new = world.key(&root);
     world.delete_whole_key(&root, new);
     for (key, uncounted) in [(late, 1), (new, 0)] {

@@ -198,7 +198,7 @@ fn two_who_delete_one_key_at_once_delete_it_once() {
 }
 
 #[test]
-fn nothing_of_a_deleted_key_is_left_but_its_events() {
+fn nothing_of_a_deleted_key_is_left_but_its_record_and_its_events() {
     let (mut world, root) = World::new();
     let (key, other) = (world.key(&root), world.key(&root));
     for _ in 0..3 {
@@ -212,7 +212,7 @@ fn nothing_of_a_deleted_key_is_left_but_its_events() {
     for table in RowTable::ALL {
         let rows = rows_page(&world.now.tables, table.number(), None, 10_000).unwrap();
         let left = rows.iter().filter(|(id, _)| id.starts_with(key.as_bytes()));
-        assert_eq!(left.count(), 0, "{table:?}");
+        assert_eq!(left.count(), usize::from(table == RowTable::DeletedKeys), "{table:?}");
     }
     let event = world.newest_event();
     assert_eq!(
@@ -220,7 +220,8 @@ fn nothing_of_a_deleted_key_is_left_but_its_events() {
         (AuditEventKind::Administration, Operation::DeleteKey)
     );
     assert_eq!((event.outcome, event.principal), (LeafOutcome::Success, None));
-    assert_eq!(event.detail, [("count", "4".to_owned())]);
+    let deleted_ms = world.deletion_of(key, None).unwrap().record.deleted_at.0.to_string();
+    assert_eq!(event.detail, [("count", "4".to_owned()), ("deleted_ms", deleted_ms)]);
     assert_eq!(world.events_of(key).len(), 1 + 3 + 3);
     assert_eq!(state(&world, &root, other), Ok(KeyState::Enabled));
 }

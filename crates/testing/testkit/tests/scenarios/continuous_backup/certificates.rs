@@ -100,6 +100,10 @@ mod extended {
     async fn a_certificate_needs_neither_the_audit_log_nor_an_archive_nor_the_original_cluster() {
         let site = Site::new(Cluster::builder("certified-material").nodes(1)).await;
         let key = site.import_key("");
+        // A sealed node can't note its backup until it is unsealed.
+        site.cluster.node(1).seal().await.unwrap();
+        site.says("backup create while-sealed.srb", 0, "");
+        site.cluster.unseal_all().await.unwrap();
         site.says(&format!("key delete-material {key}"), 0, "");
         let shown = site.json(&format!("key show {key}"));
         let material = shown["deletions"][0]["key_material_id"].as_str().unwrap();
@@ -107,6 +111,7 @@ mod extended {
         let command = format!("key destruction-certificate {arguments}");
         site.says(&command, 1, "NOT_DESTROYED_YET");
         let certificate = site.certificate(&arguments).await;
+        assert!(certificate.contains("Manual backups: 1\n"), "{certificate}");
 
         let last = site.last_event().await;
         site.says("audit retention set --max-size 1MiB", 0, "");
