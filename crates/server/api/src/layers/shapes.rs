@@ -17,6 +17,15 @@ use strongroom_wire::FILE_DESCRIPTOR_SET;
 /// Maximum number of checked fields in one message.
 pub(super) const FIELDS_MAX: usize = 6;
 
+/// The lists that may be longer than a batch: the message, the field, and the most items that its
+/// service accepts.
+const LONG_LISTS: [(&str, &str, usize); 4] = [
+    ("CheckRemovalsRequest", "request_ids", 10_000),
+    ("EventFilter", "key_ids", 1000),
+    ("ListEffectiveAccessRequest", "key_ids", 10_000),
+    ("ListEffectiveAccessRequest", "principals", 10_000),
+];
+
 /// The fields of a protobuf message that may repeat, or that contain a field that may.
 #[derive(Debug, Default)]
 pub(super) struct MessageShape {
@@ -91,7 +100,10 @@ fn index_descriptors<'a>(
 /// itself.
 fn build_shape(name: &str, messages: &DescriptorsByName<'_>) -> MessageShape {
     let Some(message) = messages.get(name) else { return MessageShape::default() };
-    let fields = message.field.iter().filter_map(|field| to_counted_field(field, messages));
+    let fields = message.field.iter().filter_map(|field| {
+        let long = LONG_LISTS.iter().find(|list| (list.0, list.1) == (message.name(), field.name()));
+        to_counted_field(field, long.map_or(limits::BATCH_ITEMS_MAX, |list| list.2), messages)
+    });
     MessageShape { counted_fields: fields.collect() }
 }
 
@@ -99,6 +111,7 @@ fn build_shape(name: &str, messages: &DescriptorsByName<'_>) -> MessageShape {
 /// contains a field that does.
 fn to_counted_field(
     field: &FieldDescriptorProto,
+    items_max: usize,
     messages: &DescriptorsByName<'_>,
 ) -> Option<CountedField> {
     let repeats = field.label() == Label::Repeated;
@@ -112,7 +125,7 @@ fn to_counted_field(
     };
     let count_max = match (repeats, is_map) {
         (true, true) => limits::CONTEXT_PAIRS_MAX + 1,
-        (true, false) => limits::BATCH_ITEMS_MAX + 1,
+        (true, false) => items_max + 1,
         // Protobuf allows a singular message field to arrive in several parts, but no client sends
         // it that way.
         (false, _) if !inner.counted_fields.is_empty() => 1,
@@ -147,6 +160,9 @@ mod tests {
         assert_eq!(of("Crypto/Decrypt"), some(&["encryption_context 65", "dry_run_modifiers 257"]));
         let batch = ["items 257", "items/encryption_context 65", "items/dry_run_modifiers 257"];
         assert_eq!(of("Crypto/DecryptBatch"), some(&batch));
+        let long = ["key_ids 10001", "principals 10001", "covered_by 257"];
+        assert_eq!(of("Iam/ListEffectiveAccess"), some(&long));
+        assert_eq!(of("Iam/CheckRemovals"), some(&["request_ids 10001"]));
         let both = [
             "source_encryption_context 65",
             "destination_encryption_context 65",
@@ -158,6 +174,7 @@ mod tests {
             "filter/operations 257",
             "filter/encryption_context 65",
             "filter/message_digests 257",
+            "filter/key_ids 1001",
         ];
         assert_eq!(of("Audit/TailEvents"), some(&filter));
         build_request_shapes().values().for_each(|shape| drop(names(shape)));
