@@ -101,7 +101,8 @@ fn index_descriptors<'a>(
 fn build_shape(name: &str, messages: &DescriptorsByName<'_>) -> MessageShape {
     let Some(message) = messages.get(name) else { return MessageShape::default() };
     let fields = message.field.iter().filter_map(|field| {
-        let long = LONG_LISTS.iter().find(|list| (list.0, list.1) == (message.name(), field.name()));
+        let long =
+            LONG_LISTS.iter().find(|list| (list.0, list.1) == (message.name(), field.name()));
         to_counted_field(field, long.map_or(limits::BATCH_ITEMS_MAX, |list| list.2), messages)
     });
     MessageShape { counted_fields: fields.collect() }

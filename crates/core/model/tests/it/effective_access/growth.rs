@@ -1,6 +1,8 @@
 //! Ten times the applications take ten times the rows, however each gets its key.
 
-use strongroom_model::{GroupName, change_membership, create_group, set_permissions_boundary};
+use strongroom_model::{
+    GroupName, change_membership, create_group, set_permissions_boundary, tag_user,
+};
 
 use super::*;
 use crate::policies::user;
@@ -15,8 +17,12 @@ fn add_application(cluster: &mut Cluster, number: usize) -> KeyId {
     let key = cluster.world.key_with(&cluster.root, &tagged);
     let alias = format!("alias/{name}/main");
     cluster.add_alias(&alias, key).unwrap();
-    cluster.add_user(&name, "", &tagged);
     cluster.world.token(&cluster.root, &name, Role::Policy, 0);
+    let own_tags = tags(&tagged);
+    let set = cluster
+        .world
+        .administer(&cluster.root, |ctx, by, _| tag_user(ctx, by, &user(&name), &own_tags));
+    set.unwrap();
 
     let (uses, own_arn) = (|| allow("kms:Encrypt", "*"), iam_arn(&format!("user/{name}")));
     let by_tag = |value: &str| when(uses(), "StringEquals", "aws:ResourceTag/app", value);

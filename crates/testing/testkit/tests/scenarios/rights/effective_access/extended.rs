@@ -277,7 +277,9 @@ impl World {
         let on_keys =
             Value::from_iter(self.keys.iter().map(|key| format!("arn:aws:kms:*:*:key/{key}")));
         let denial = with(with(uses(), "Effect", "Deny"), "Resource", on_keys);
-        let policy = json!({ "holder": "u2", "policy_name": "every" });
+        // The user u0 can assume that role.
+        let policies =
+            ["u2", "role/r0"].map(|holder| json!({ "holder": holder, "policy_name": "every" }));
         for statements in [
             uses(),
             when(uses(), "StringEquals", tenant, "a"),
@@ -290,12 +292,16 @@ impl World {
             when(uses(), "StringEquals", "ssh:Principal", "deploy"),
             json!([uses(), when(denial, "StringNotEquals", tenant, "a")]),
         ] {
-            let request = with(policy.clone(), "document", document(&statements));
-            self.site.administer("Iam/PutInlinePolicy", request).await;
+            for policy in &policies {
+                let request = with(policy.clone(), "document", document(&statements));
+                self.site.administer("Iam/PutInlinePolicy", request).await;
+            }
             let real = self.decisions().await;
             self.check_computed_access(&real).await;
         }
-        self.site.administer("Iam/DeleteInlinePolicy", policy).await;
+        for policy in policies {
+            self.site.administer("Iam/DeleteInlinePolicy", policy).await;
+        }
     }
 
     /// Checks a state in which users can give themselves access, which random changes rarely reach.

@@ -105,7 +105,8 @@ async fn rows_of_commands(count: usize) -> [u64; 4] {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ten_times_the_applications_make_the_commands_read_ten_times_the_rows() {
-    let (small, large) = (rows_of_commands(30).await, rows_of_commands(300).await);
+    // The larger file has more names than other requests may list.
+    let (small, large) = (rows_of_commands(26).await, rows_of_commands(260).await);
     assert!(
         small.iter().zip(large).all(|(small, large)| large <= 12 * small),
         "{small:?} {large:?}"
