@@ -21,10 +21,10 @@ const MEMORY_GROWTH_BYTES_MAX: u64 = 4 << 20;
 /// only the smaller number of keys fits.
 const TIME_RATIO_MAX: f64 = 20.0;
 
-/// Each command, and a text that only its lines with a key contain.
+/// Each command, and a text that it prints once for each key of this test.
 const COMMANDS: [(&str, &str); 4] = [
     ("key list --all --long", "tenant="),
-    ("key list --all --long --output json", "\"key_id\""),
+    ("key list --all --long --output json", "\"tag_key\""),
     ("key list --csv", "tenant="),
     ("key list --csv --filter unused=1s", "tenant="),
 ];

@@ -40,11 +40,13 @@ async fn the_inventory_has_every_detail_in_each_format_and_finds_forgotten_keys(
     let site = Site::on(clock.cluster("inventory").fixed_ports().serving().await.unwrap());
     let shell = site.shell();
     let busy = site.key(with(tagged("prod"), "alias_name", "alias/busy")).await;
-    let idle = site.key(json!({ "description": "=1+1" })).await;
+    let idle = site.cluster.tenant().await.unwrap().key_id.clone();
+    let formula = json!({ "key_id": idle, "description": "=1+1" });
+    site.administer("Keys/UpdateKeyDescription", formula).await;
     let signer = site
         .key(json!({ "key_spec": "KEY_SPEC_ECC_NIST_P256", "key_usage": "KEY_USAGE_SIGN_VERIFY" }))
         .await;
-    let app = site.token("app", "user").await;
+    let app = site.token("app", "ROLE_USER").await;
     clock.set_ahead(40 * DAY_SECONDS);
     site.key(json!({})).await;
     app.data_key(&busy, &[]).await.unwrap();
@@ -132,7 +134,8 @@ async fn a_key_with_hidden_tags_is_unchecked_whether_it_has_the_tag_or_not() {
         let found = sorted([&prod, &last]);
         assert_eq!(search(&site.root, filter).await, (found.clone(), sorted([&denying, &locked])));
         assert_eq!(search(&ann.grpc, filter).await, (found, sorted([&test, &denying, &locked])));
-        let all = sorted([&prod, &test, &denying, &locked, &last]);
+        let untagged = site.cluster.tenant().await.unwrap().key_id.clone();
+        let all = sorted([&untagged, &prod, &test, &denying, &locked, &last]);
         assert_eq!(search(&bob.grpc, filter).await, (vec![], all));
     }
     site.finish().await;
