@@ -34,7 +34,7 @@ Example:
 pub(crate) struct PurgeArgs {
     /// Id or ARN of a deleted key, or of a key whose imported material is deleted
     #[arg(value_name = "KEY")]
-    key: String,
+    key_id: String,
     /// Give up the restore points without asking
     #[arg(long)]
     yes: bool,
@@ -60,11 +60,11 @@ pub(super) async fn run(args: &PurgeArgs, session: &CommandSession) -> anyhow::R
         ensure!(
             state.waiting,
             "the cluster knows no deletion of {}: see `strongroom key list --deleted`",
-            args.key
+            args.key_id
         );
         confirm_loss(&describe_loss(&state), "Purge?", args.yes, "--yes")
             .context("nothing was deleted")?;
-        let request = PurgeBackupsRequest { key_id: args.key.clone(), preview: false };
+        let request = PurgeBackupsRequest { key_id: args.key_id.clone(), preview: false };
         let requested = session.call(request).await?.latest;
         let requested = requested.context("the node did not say which purge it has begun")?;
         let purged = with_spinner(output, "purging", wait_for_purge(args, session, &requested));
@@ -79,7 +79,7 @@ pub(super) async fn run(args: &PurgeArgs, session: &CommandSession) -> anyhow::R
     if output.is_json() {
         output.json(&PurgeView { deleted_backups, destroyed: *destroyed, obstacle })?;
     }
-    let key = &args.key;
+    let key = &args.key_id;
     output.print_text(printable(&match (destroyed, obstacle.as_str()) {
         (true, _) => format!("It is destroyed. See: strongroom key destruction-certificate {key}"),
         (false, "") => format!("It is not destroyed yet. See: strongroom key show {key}"),
@@ -92,7 +92,7 @@ async fn preview(
     args: &PurgeArgs,
     session: &CommandSession,
 ) -> anyhow::Result<PurgeBackupsResponse> {
-    session.call(PurgeBackupsRequest { key_id: args.key.clone(), preview: true }).await
+    session.call(PurgeBackupsRequest { key_id: args.key_id.clone(), preview: true }).await
 }
 
 /// Says what a purge gives up.

@@ -435,7 +435,7 @@ mod long_continuous_backup {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn no_file_yields_what_a_random_history_has_recorded_as_destroyed() {
+    async fn no_file_yields_what_counts_as_destroyed_in_a_random_history() {
         let seed = rounds::seed("destructions");
         let Some(mut history) = History::begin(seed, seed.is_multiple_of(2)).await else { return };
         for step in [Step::ScheduleDeletion, Step::Import, Step::Withdraw] {
