@@ -87,63 +87,6 @@ async fn site_with_many_callers(name: &str) -> (Site, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_printed_name_finds_its_event_again() {
-    let (site, key) = site_with_many_callers("printed-names").await;
-    let browser = Browser::sign_in(&site).await;
-    // Each option and name, with the events for which it was printed.
-    let mut printed = std::collections::BTreeMap::<(&str, String), BTreeSet<u64>>::new();
-    let mut add = |option: &'static str, name: &str, sequence: u64| {
-        if !name.is_empty() {
-            printed.entry((option, name.to_owned())).or_default().insert(sequence);
-        }
-    };
-    for line in site.shell().expect_output("audit list --all", 0, "").lines().skip(1) {
-        let cells: Vec<_> =
-            line.split("  ").map(str::trim).filter(|cell| !cell.is_empty()).collect();
-        add("--user", cells[4], cells[0].parse().unwrap());
-    }
-    for event in list(&site.json("audit list --all")["events"]) {
-        let sequence = event["sequence"].as_u64().unwrap();
-        let field = |name: &str| event[name].as_str().or(event["parameters"][name].as_str());
-        for name in ["principal_id", "certificate_name", "caller_session_name", "caller_subject"] {
-            add("--user", field(name).unwrap_or_default(), sequence);
-        }
-        for name in ["key_id", "alias_name"] {
-            add("--key-id", field(name).unwrap_or_default(), sequence);
-        }
-    }
-    let page = browser.get("audit", &[]).await.1;
-    for row in page.split("<tr><td><a href=\"/console/audit/").skip(1) {
-        let sequence = row.split(['?', '"']).next().unwrap().parse().unwrap();
-        add("--user", row.split("<td><bdi>").nth(1).unwrap().split('<').next().unwrap(), sequence);
-        if let Some((before, _)) = row.split_once("…</span>") {
-            add("--key-id", &format!("{}…", before.rsplit('>').next().unwrap()), sequence);
-        }
-    }
-    for name in ["reader", "staff", "leaver", "-", "–", "job", "id-bob"] {
-        assert!(printed.contains_key(&("--user", name.to_owned())), "{name}: {printed:?}");
-    }
-    for ((option, name), sequences) in &printed {
-        let found = site.found_by(option, name);
-        assert!(found.is_superset(sequences), "{option} {name}: {found:?}, not {sequences:?}");
-        let field = if *option == "--user" { "principal" } else { "key" };
-        let csv = browser.get("audit/export", &[(field, name)]).await.1;
-        assert!(sequences.iter().all(|at| csv.contains(&format!("\n\"{at}\","))), "{name}: {csv}");
-    }
-    for (grouping, option) in [("caller", "--user"), ("key", "--key-id")] {
-        for count in list(&site.json(&format!("audit stats --by {grouping}"))) {
-            let found = site.found_by(option, text(&count["name"]));
-            assert!(found.len() as u64 >= count["events"].as_u64().unwrap(), "{count}");
-        }
-    }
-    assert_eq!(
-        site.found_by("--key-id", &format!("orders ({key})")),
-        site.found_by("--key-id", &key)
-    );
-    site.cluster.finish().await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_name_with_a_prefix_finds_only_its_own_caller() {
     let (site, _) = site_with_many_callers("prefixed-names").await;
     let events = site.json("audit list --all");
@@ -176,7 +119,13 @@ async fn a_name_with_a_prefix_finds_only_its_own_caller() {
         assert_eq!(&site.found_by("--user", name), expected, "{name}");
     }
     let by_cluster = site.found_by("--user", "the cluster");
-    assert!(by_cluster.is_subset(&those(&|event| event["principal_id"] == "")));
+    let without_principal = site.json("audit list --all --user -");
+    let without_principal = list(&without_principal["events"]);
+    assert!(without_principal.iter().all(|event| event["principal_id"] == ""));
+    let is_by_cluster = |event: &Value| by_cluster.contains(&event["sequence"].as_u64().unwrap());
+    let found = without_principal.iter().filter(|event| is_by_cluster(event));
+    assert_eq!(found.filter(|event| event["certificate_id"] == "").count(), by_cluster.len());
+    assert!(by_cluster.len() < without_principal.len(), "an operator has initialised the cluster");
     // Reports take a role by the name that the log prints.
     site.shell().expect_output("policy generate reader", 0, "kms:Encrypt");
     site.shell().expect_output(
@@ -185,66 +134,6 @@ async fn a_name_with_a_prefix_finds_only_its_own_caller() {
         "revoke-sessions reader",
     );
     site.run("changes --since 1h --by reader\nchanges --since 1h --by leaver");
-    site.cluster.finish().await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_name_that_can_not_be_resolved_is_an_error() {
-    let site = Site::new(in_process("unknown-names")).await;
-    site.prepare_role().await;
-    site.tenant_key("orders", "acme");
-    let (shell, browser) = (site.shell(), Browser::sign_in(&site).await);
-    let other_cluster = format!("arn:aws:kms:elsewhere:111122223333:key/{UNKNOWN_ID}");
-    let callers = [
-        "raeder",
-        "user/reader",
-        "role/reader/nobody",
-        "certificate/nobody",
-        "id.example.com#nobody",
-        "arn:aws:iam::111122223333:role/reader",
-        UNKNOWN_ID,
-    ];
-    for name in callers {
-        shell.expect_output(&format!("audit list --user {name} --csv"), 1, name);
-        shell.expect_output(&format!("changes --since 1h --by {name}"), 1, name);
-        let (is_ok, page) = browser.get("audit/export", &[("principal", name)]).await;
-        assert!(!is_ok && !page.contains("sequence,time"), "{name}: {page}");
-    }
-    for name in ["ordres", UNKNOWN_ID, &other_cluster, "ffffffff…", &format!("orders,{UNKNOWN_ID}")]
-    {
-        let said = shell.expect_output(&format!("audit list --key-id {name} --json"), 1, "");
-        assert!(!said.contains("\"complete\""), "{said}");
-        let (is_ok, page) = browser.get("audit/export", &[("key", name)]).await;
-        assert!(!is_ok && !page.contains("sequence,time"), "{name}: {page}");
-    }
-    for line in [
-        "audit list --tag tenant=acmee",
-        "audit list --key-id=",
-        "audit list --credential AKIAIOSFODNN7EXAMPLE",
-        "audit stats --user raeder",
-        "audit stats --key-id ordres",
-        "audit tail --user role/reader/nobody",
-        "audit tail --follow --user raeder",
-        "audit tail --follow --key-id ordres",
-        "audit exposure --since 1h --user raeder",
-        "user list --group nobody",
-        "user list --policy nothing",
-        "grant list --retirable-by raeder",
-        "changes --since 1h --of alias/ordres",
-        "changes --since 1h --of feed/nothing",
-        "changes --since 1h --by AKIAIOSFODNN7EXAMPLE",
-    ] {
-        shell.expect_output(line, 1, "error");
-    }
-    let page = browser.get("audit", &[("principal", "raeder")]).await.1;
-    assert!(page.contains("there is no user or role raeder") || page.contains("There is no user"));
-    assert!(!page.contains("There are no events"), "{page}");
-
-    // A name that exists has an empty result, which is complete.
-    for filter in ["--user reader", "--key-id orders --operation Sign"] {
-        let found = site.json(&format!("audit list {filter}"));
-        assert_eq!((&found["events"], &found["complete"]), (&json!([]), &json!(true)));
-    }
     site.cluster.finish().await.unwrap();
 }
 
@@ -354,4 +243,137 @@ async fn a_long_list_is_printed_page_by_page_and_says_if_it_ends_early() {
     assert!(is_ok && csv.len() > 6 << 20 && !csv.contains("INCOMPLETE"));
     assert_eq!(csv.matches(&padding).count(), EVENTS);
     site.cluster.finish().await.unwrap();
+}
+
+mod extended {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn each_printed_name_finds_its_event_again() {
+        let (site, key) = site_with_many_callers("printed-names").await;
+        let browser = Browser::sign_in(&site).await;
+        // Each option and name, with the events for which it was printed.
+        let mut printed = std::collections::BTreeMap::<(&str, String), BTreeSet<u64>>::new();
+        let mut add = |option: &'static str, name: &str, sequence: u64| {
+            if !name.is_empty() {
+                printed.entry((option, name.to_owned())).or_default().insert(sequence);
+            }
+        };
+        for line in site.shell().expect_output("audit list --all", 0, "").lines().skip(1) {
+            let cells: Vec<_> =
+                line.split("  ").map(str::trim).filter(|cell| !cell.is_empty()).collect();
+            add("--user", cells[4], cells[0].parse().unwrap());
+        }
+        for event in list(&site.json("audit list --all")["events"]) {
+            let sequence = event["sequence"].as_u64().unwrap();
+            let field = |name: &str| event[name].as_str().or(event["parameters"][name].as_str());
+            for name in
+                ["principal_id", "certificate_name", "caller_session_name", "caller_subject"]
+            {
+                add("--user", field(name).unwrap_or_default(), sequence);
+            }
+            for name in ["key_id", "alias_name"] {
+                add("--key-id", field(name).unwrap_or_default(), sequence);
+            }
+        }
+        let page = browser.get("audit", &[]).await.1;
+        for row in page.split("<tr><td><a href=\"/console/audit/").skip(1) {
+            let sequence = row.split(['?', '"']).next().unwrap().parse().unwrap();
+            add(
+                "--user",
+                row.split("<td><bdi>").nth(1).unwrap().split('<').next().unwrap(),
+                sequence,
+            );
+            if let Some((before, _)) = row.split_once("…</span>") {
+                add("--key-id", &format!("{}…", before.rsplit('>').next().unwrap()), sequence);
+            }
+        }
+        for name in ["reader", "staff", "leaver", "-", "–", "job", "id-bob"] {
+            assert!(printed.contains_key(&("--user", name.to_owned())), "{name}: {printed:?}");
+        }
+        for ((option, name), sequences) in &printed {
+            let found = site.found_by(option, name);
+            assert!(found.is_superset(sequences), "{option} {name}: {found:?}, not {sequences:?}");
+            let field = if *option == "--user" { "principal" } else { "key" };
+            let csv = browser.get("audit/export", &[(field, name)]).await.1;
+            assert!(
+                sequences.iter().all(|at| csv.contains(&format!("\n\"{at}\","))),
+                "{name}: {csv}"
+            );
+        }
+        for (grouping, option) in [("caller", "--user"), ("key", "--key-id")] {
+            for count in list(&site.json(&format!("audit stats --by {grouping}"))) {
+                let found = site.found_by(option, text(&count["name"]));
+                assert!(found.len() as u64 >= count["events"].as_u64().unwrap(), "{count}");
+            }
+        }
+        assert_eq!(
+            site.found_by("--key-id", &format!("orders ({key})")),
+            site.found_by("--key-id", &key)
+        );
+        site.cluster.finish().await.unwrap();
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_name_that_can_not_be_resolved_is_an_error() {
+        let site = Site::new(in_process("unknown-names")).await;
+        site.prepare_role().await;
+        site.tenant_key("orders", "acme");
+        let (shell, browser) = (site.shell(), Browser::sign_in(&site).await);
+        let other_cluster = format!("arn:aws:kms:elsewhere:111122223333:key/{UNKNOWN_ID}");
+        let callers = [
+            "raeder",
+            "user/reader",
+            "role/reader/nobody",
+            "certificate/nobody",
+            "id.example.com#nobody",
+            "arn:aws:iam::111122223333:role/reader",
+            UNKNOWN_ID,
+        ];
+        for name in callers {
+            shell.expect_output(&format!("audit list --user {name} --csv"), 1, name);
+            shell.expect_output(&format!("changes --since 1h --by {name}"), 1, name);
+            let (is_ok, page) = browser.get("audit/export", &[("principal", name)]).await;
+            assert!(!is_ok && !page.contains("sequence,time"), "{name}: {page}");
+        }
+        for name in
+            ["ordres", UNKNOWN_ID, &other_cluster, "ffffffff…", &format!("orders,{UNKNOWN_ID}")]
+        {
+            let said = shell.expect_output(&format!("audit list --key-id {name} --json"), 1, "");
+            assert!(!said.contains("\"complete\""), "{said}");
+            let (is_ok, page) = browser.get("audit/export", &[("key", name)]).await;
+            assert!(!is_ok && !page.contains("sequence,time"), "{name}: {page}");
+        }
+        for line in [
+            "audit list --tag tenant=acmee",
+            "audit list --key-id=",
+            "audit list --credential AKIAIOSFODNN7EXAMPLE",
+            "audit stats --user raeder",
+            "audit stats --key-id ordres",
+            "audit tail --user role/reader/nobody",
+            "audit tail --follow --user raeder",
+            "audit tail --follow --key-id ordres",
+            "audit exposure --since 1h --user raeder",
+            "user list --group nobody",
+            "user list --policy nothing",
+            "grant list --retirable-by raeder",
+            "changes --since 1h --of alias/ordres",
+            "changes --since 1h --of feed/nothing",
+            "changes --since 1h --by AKIAIOSFODNN7EXAMPLE",
+        ] {
+            shell.expect_output(line, 1, "error");
+        }
+        let page = browser.get("audit", &[("principal", "raeder")]).await.1;
+        assert!(
+            page.contains("there is no user or role raeder") || page.contains("There is no user")
+        );
+        assert!(!page.contains("There are no events"), "{page}");
+
+        // A name that exists has an empty result, which is complete.
+        for filter in ["--user reader", "--key-id orders --operation Sign"] {
+            let found = site.json(&format!("audit list {filter}"));
+            assert_eq!((&found["events"], &found["complete"]), (&json!([]), &json!(true)));
+        }
+        site.cluster.finish().await.unwrap();
+    }
 }
