@@ -50,8 +50,9 @@ use crate::{
 const KEYS_SEARCHED_FOR_HIDDEN_MAX: usize = 5000;
 
 const HIDDEN_KEYS: &str = "keys whose users you may not list";
-const HIDDEN_PRINCIPALS: &str = "the roles and IAM rights of users whom you may not simulate";
-const HIDDEN_CREDENTIALS: &str =
+pub(super) const HIDDEN_PRINCIPALS: &str =
+    "the roles and IAM rights of users whom you may not simulate";
+pub(super) const HIDDEN_CREDENTIALS: &str =
     "the credentials of users whose tokens and access keys you may not list";
 const HIDDEN_MEMBERS: &str = "the members of a group that you may not read";
 

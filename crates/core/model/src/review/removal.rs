@@ -14,7 +14,10 @@ use self::{comparison::Comparison, scope::RemovalScope};
 use super::{
     ListRows,
     approvers::{APPROVERS_NEEDED, count_approvers, has_right_to_approve},
-    effective::{AccessQuery, AccessReview, CredentialStatus, ReviewedPrincipal},
+    effective::{
+        AccessQuery, AccessReview, CredentialStatus, HIDDEN_CREDENTIALS, HIDDEN_PRINCIPALS,
+        ReviewedPrincipal,
+    },
 };
 use crate::{
     AccessIndex,
@@ -146,8 +149,15 @@ impl RemovalCheck<'_> {
         };
         self.load_index(&mut now)?;
         before.use_index_of(&now, rewound.rows.row_ids().copied());
-        self.compare(&mut before, &mut now, &Comparison { earlier, present: ctx, scope: &scope })?;
-        self.page.unchecked.extend(before.unchecked.iter().chain(&now.unchecked));
+        let comparison =
+            Comparison { earlier, present: ctx, scope: &scope, has_loss: Cell::new(false) };
+        self.compare(&mut before, &mut now, &comparison)?;
+        // Credentials only annotate a path, and hidden steps matter only to somebody who has lost one.
+        let matters = |note: &&&str| {
+            **note != HIDDEN_CREDENTIALS
+                && (**note != HIDDEN_PRINCIPALS || comparison.has_loss.get())
+        };
+        self.page.unchecked.extend(before.unchecked.iter().chain(&now.unchecked).filter(matters));
         Ok(())
     }
 
@@ -213,6 +223,7 @@ impl RemovalCheck<'_> {
                     end = end.into_iter().chain(present_end).min();
                     let is_compared = |id: KeyId| end.is_none_or(|end| id <= end);
                     earlier.paths.retain(|path| is_compared(path.key));
+                    comparison.note_loss(present.is_none());
                     if let Some(mut present) = present {
                         present.paths.retain(|path| is_compared(path.key));
                         comparison.keep_remaining_paths(row, &earlier.paths, &mut present)?;

@@ -7,11 +7,7 @@ use strongroom_client::proto::{
 };
 
 use crate::{
-    connect::CommandSession,
-    output::{CellTone, Output},
-    progress::await_change,
-    views,
-    workflows::all_pages,
+    connect::CommandSession, output::CellTone, progress::await_change, views, workflows::all_pages,
 };
 
 #[derive(Subcommand)]
@@ -70,17 +66,19 @@ pub(super) async fn run(command: TagCommand, session: &CommandSession) -> anyhow
     };
     let request = ListResourceTagsRequest { key_id, ..<_>::default() };
     let tags = all_pages(session, "asking for the tags", request).await?;
-    print_key_tags(*output, &tags)
+    print_key_tags(session, &tags).await
 }
 
-fn print_key_tags(output: Output, tags: &[Tag]) -> anyhow::Result<()> {
+async fn print_key_tags(session: &CommandSession, tags: &[Tag]) -> anyhow::Result<()> {
     /// The JSON output of `strongroom key tag`: all tags of a key.
     #[derive(Serialize)]
     struct TagListView<'a> {
         tags: Vec<views::KeyTagView<'a>>,
     }
+    let output = session.output;
     if output.is_json() {
-        return output.json(&TagListView { tags: tags.iter().map(Into::into).collect() });
+        let view = TagListView { tags: tags.iter().map(Into::into).collect() };
+        return crate::removal::print_json(session, &view).await;
     }
     let mut table = output.table(["TAG", "VALUE"]);
     for tag in tags {

@@ -7,7 +7,7 @@ use anyhow::{Context as _, ensure};
 use clap::Args;
 use strongroom_admin_workflows::{
     application, history, names,
-    removal::{EndState, Holders, KeyAccess},
+    removal::{EndState, Holders, KeyAccess, Outcome},
     teams,
 };
 use strongroom_client::proto::*;
@@ -96,24 +96,36 @@ pub(super) async fn unshare_key_with_team(
         text = format!("{text} for {}", Vec::from_iter(actions.clone()).join(", "));
     }
     // A share is for a key, so it stays behind when an alias moves.
-    let mut warnings = Vec::new();
+    let mut others = OtherShares::default();
     if !was_shared || names::is_alias(&args.key_id) {
-        warnings = describe_other_shares(&args, was_shared, session).await?;
+        others = find_other_shares(&args, was_shared, session).await?;
     }
     session.output.print_text(text)?;
     let (key_id, holders) = (key_id.clone(), Holders::Team(args.team));
     let end_state =
         EndState::NoAccess(KeyAccess { key_id, holders, actions, context: <_>::default() });
-    removal::finish(session, &removal::check(session, Some(&end_state)).await, warnings)
+    let mut report = removal::check(session, Some(&end_state)).await;
+    if others.has_earlier_key {
+        report.outcome = Outcome::NotReached;
+    }
+    removal::finish(session, &report, others.warnings)
+}
+
+/// The shares that remain after `team unshare`, and that the caller may have meant.
+#[derive(Default)]
+struct OtherShares {
+    warnings: Vec<String>,
+    /// Whether the team still has a key that the given alias named earlier.
+    has_earlier_key: bool,
 }
 
 /// Returns a warning for each remaining share that the caller may have meant. If nothing was shared
 /// under the given name, that is every share. Otherwise it is each key that the alias named earlier.
-async fn describe_other_shares(
+async fn find_other_shares(
     args: &SharedKeyArgs,
     was_shared: bool,
     session: &CommandSession,
-) -> anyhow::Result<Vec<String>> {
+) -> anyhow::Result<OtherShares> {
     let (team, policy) = (args.team.name(), teams::fetch_team_policy(session, &args.team).await?);
     let mut shares = TeamBoundary::new(&args.team, &policy.arn, &policy.document).shares()?;
     let mut earlier = BTreeSet::new();
@@ -137,7 +149,8 @@ async fn describe_other_shares(
             }
         )
     };
-    Ok(shares.into_iter().map(describe).collect())
+    let has_earlier_key = shares.keys().any(|key_id| earlier.contains(key_id));
+    Ok(OtherShares { warnings: shares.into_iter().map(describe).collect(), has_earlier_key })
 }
 
 /// Adds the actions that new teams get to an existing team's policy.

@@ -4,7 +4,10 @@
 //! change has put nothing as wide in its place. What *remains* of it are the paths that the change
 //! left alone, and the steps by which the principal can get the action back.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    cell::Cell,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use strongroom_base::{KeyId, PrincipalId};
 use strongroom_policy::{Action, Key as ConditionKey, PathOrigin};
@@ -95,9 +98,15 @@ pub(super) struct Comparison<'a> {
     pub(super) earlier: &'a DecisionContext<'a>,
     pub(super) present: &'a DecisionContext<'a>,
     pub(super) scope: &'a RemovalScope,
+    /// Whether any principal so far has lost a path.
+    pub(super) has_loss: Cell<bool>,
 }
 
 impl Comparison<'_> {
+    pub(super) fn note_loss(&self, is_lost: bool) {
+        self.has_loss.set(self.has_loss.get() || is_lost);
+    }
+
     /// Reduces a principal's present paths to those that remain of what was taken away.
     pub(super) fn keep_remaining_paths(
         &self,
@@ -109,6 +118,12 @@ impl Comparison<'_> {
         let before = count_shapes(&read_identity(self.earlier, row)?, earlier_paths);
         let after = count_shapes(&identity, &principal.paths);
         let (id, none) = (identity.caller.principal_id(), ShapeCounts::new());
+        for (access, shapes) in &before {
+            let now = after.get(access).unwrap_or(&none);
+            self.note_loss(shapes.iter().any(|(shape, count)| {
+                now.get(shape) < Some(count) || self.is_edited(shape, access.0, id)
+            }));
+        }
         let mut remaining = BTreeMap::new();
         for (access, shapes) in &after {
             let earlier_shapes = before.get(access).unwrap_or(&none);

@@ -213,14 +213,14 @@ mod extended {
         let renewed = renew(&site.caller(&leaked)).await.unwrap();
         site.shell().expect_output(&format!("lock-out {leaked}"), 0, "All other credentials");
         assert!(site.is_locked_out(&site.caller(&renewed)).await);
-        for (shell, code) in [(&site.shell(), 0), (&responder, 3)] {
+        for shell in [&site.shell(), &responder] {
             shell.expect_output(
                 &format!("lock-out {}", site.tenant.administrator),
                 1,
                 "nothing was done",
             );
             let second = site.new_token("root", "administrator");
-            shell.expect_output(&format!("lock-out {second}"), code, "root is NOT locked out");
+            shell.expect_output(&format!("lock-out {second}"), 3, "root is NOT locked out");
             assert!(site.is_locked_out(&site.caller(&second)).await);
         }
         site.new_token("ann", "administrator");

@@ -153,7 +153,7 @@ async fn a_removal_says_how_the_person_still_gets_in() {
         &format!("alias update orders {other}"),
     ]);
     let advice = format!("team unshare {key} --team bank");
-    let said = site.shell().expect_output("team unshare orders --team bank", 0, &advice);
+    let said = site.shell().expect_output("team unshare orders --team bank", 3, &advice);
     assert!(said.contains("which alias/orders named earlier"), "{said}");
     assert!(!site.shell().expect_output(&advice, 0, "no longer shared").contains("warning"));
     site.finish().await;

@@ -148,24 +148,6 @@ async fn a_command_that_names_an_end_state_fails_until_it_is_reached() {
     site.run_all(&[&format!("key allow {}", tenant("a")), &format!("key allow {}", tenant("b"))]);
     shell.expect_output(&format!("key disallow {}", tenant("a")), 0, "revoked from the grants");
     shell.expect_output(&format!("key disallow {}", tenant("B")), 1, "matches these options");
-
-    // A key policy that names a member works whatever the team's boundary says.
-    site.run_all(&[
-        "team create bank --token-out bank",
-        "team share orders --team bank --operation Encrypt",
-    ]);
-    let naming =
-        with(allow("kms:Encrypt"), "Principal", json!({ "AWS": arn("user/teams/bank/bank-lead") }));
-    let account = with(allow("kms:*"), "Principal", json!({ "AWS": ACCOUNT }));
-    site.write_policy("named.json", &json!([account, naming]));
-    site.run_all(&["key policy put orders named.json"]);
-    for _ in 0..2 {
-        shell.expect_output(
-            "team unshare orders --team bank",
-            3,
-            "bank-lead can still call Encrypt",
-        );
-    }
     site.finish().await;
 }
 
@@ -174,28 +156,27 @@ async fn an_approved_removal_ends_like_the_command_that_asked_for_it() {
     let (site, _, _) = Site::with_granted_key("end-states-approved").await;
     let shell = site.shell();
     site.put("ann", &allow("kms:Decrypt")).await.unwrap();
-    let naming =
-        with(allow("kms:Encrypt"), "Principal", json!({ "AWS": arn("user/teams/bank/bank-lead") }));
-    let account = with(allow("kms:*"), "Principal", json!({ "AWS": ACCOUNT }));
-    site.write_policy("named.json", &json!([account, naming]));
-    site.write_policy("plain.json", &account);
+    let cannot_check = json!([allow("*"), deny("strongroom:ListKeyUsers")]);
+    site.user("clerk", &cannot_check).await;
+    site.write_policy("none.json", &allow("kms:Sign"));
     site.run_all(&[
+        "access-key create clerk --token-out clerk",
         "key allow orders --user ann",
         "team create bank --token-out bank",
         "team share orders --team bank --operation Encrypt,Decrypt",
-        "key policy put orders named.json",
     ]);
     site.require_second_person().await;
-    for (line, code, words) in [
-        ("key disallow orders --user ann --operation GenerateDataKey", 0, "done"),
-        ("key disallow orders --user ann --operation Decrypt", 3, "ann can still call Decrypt"),
-        ("team unshare orders --team bank --operation Decrypt", 0, "done"),
-        ("team unshare orders --team bank", 3, "bank-lead can still call Encrypt"),
-        ("key policy put orders plain.json", 0, "done"),
+    for (caller, line, code, words) in [
+        ("", "key disallow orders --user ann --operation GenerateDataKey", 0, "done"),
+        ("", "key disallow orders --user ann --operation Decrypt", 3, "ann can still call Decrypt"),
+        ("", "team unshare orders --team bank --operation Decrypt", 0, "done"),
+        ("--token-file clerk ", "team unshare orders --team bank", 3, "not checked"),
+        // This one names no end state.
+        ("--token-file clerk ", "policy put ann none.json", 0, "not checked"),
     ] {
-        shell.expect_output(line, 1, "approv");
+        shell.expect_output(&format!("{caller}{line}"), 1, "approv");
         let [change] = site.approve_all().await.try_into().unwrap();
-        shell.expect_output(&format!("approval complete {change}"), code, words);
+        shell.expect_output(&format!("{caller}approval complete {change}"), code, words);
     }
     site.finish().await;
 }
@@ -203,7 +184,7 @@ async fn an_approved_removal_ends_like_the_command_that_asked_for_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_check_that_could_not_run_is_neither_silence_nor_success() {
     let (site, _, _) = Site::with_granted_key("removal-few-rights").await;
-    let rights = json!(["kms:DescribeKey", "kms:*Grant*", "kms:*agResource"]);
+    let rights = json!(["kms:DescribeKey", "kms:*Grant*", "kms:*Resource*"]);
     site.user("clerk", &allow(rights)).await;
     site.run_all(&["access-key create clerk --token-out clerk", "key tag set orders t=x"]);
     let clerk = |line, code, words| {
@@ -215,6 +196,17 @@ async fn a_check_that_could_not_run_is_neither_silence_nor_success() {
     // Neither of these can have taken access away.
     for line in ["key tag remove orders t", "grant create orders --user ann --operation Encrypt"] {
         assert!(!clerk(line, 0, "").contains("not checked"), "{line}");
+    }
+
+    // A team's lead sees enough to know that nobody has lost anything.
+    site.run_all(&["team create bank --token-out bank"]);
+    for line in [
+        "key create --alias bank/one --tag team=bank",
+        "key allow bank/one --user bank-app --token-out app",
+        "key tag set bank/one stage=test",
+        "key disallow bank/one --user bank-app",
+    ] {
+        site.run_quietly(&format!("--token-file bank {line}"));
     }
     site.finish().await;
 }

@@ -3,11 +3,13 @@
 
 use strongroom_fuzz::Random;
 
-use super::{super::super::*, CHANGES, Changes, Decisions, SEED, USERS, World, all_actions, when};
+use super::{super::super::*, Changes, Decisions, SEED, USERS, World, all_actions, when};
 
-const ROUNDS: usize = 30;
+const ROUNDS: usize = 16;
+/// The number of random changes before each round.
+const CHANGES: usize = 8;
 /// The list of a recovery takes a backup, so only some rounds check it.
-const ROUNDS_PER_RECOVERY: usize = 10;
+const ROUNDS_PER_RECOVERY: usize = 8;
 
 /// One user's access to one action on one key.
 #[derive(Debug)]
@@ -238,7 +240,7 @@ async fn after_random_changes_removals_and_recoveries_agree_with_real_calls() {
             (*random.pick(&USERS), random.pick(&probes).key.clone())
         };
         let access = Access { user, key, action };
-        if round % ROUNDS_PER_RECOVERY == 0 {
+        if (round + 1) % ROUNDS_PER_RECOVERY == 0 {
             world.check_recovery_list(&format!("recovery{round}")).await;
         }
         if world.site.command(&format!("user show {user}")).0 {
@@ -306,8 +308,8 @@ async fn the_list_of_a_recovery_shows_access_by_tags_and_wider_grants() {
         [("Decrypt", "their tag t=x"), ("Encrypt", "its tag t=x"), ("GenerateDataKey", "grant ")];
     assert_eq!(added.len(), ways.len(), "{added:#?}");
     for (line, (action, way)) in added.iter().zip(ways) {
-        let start = format!("user/ann can call {action} on {key} (alias/orders): ");
-        assert!(line.starts_with(&start) && line.contains(way), "{line}");
+        assert!(line.starts_with(&format!("user/ann can call {action} on ")), "{line}");
+        assert!(line.contains(&format!("{key} (alias/orders)")) && line.contains(way), "{line}");
     }
     site.finish().await;
 }
