@@ -87,7 +87,10 @@ async fn without_an_operators_certificate_there_is_no_init() {
         assert_eq!(node.status().await.unwrap().seal.state, "uninitialised");
     }
     // No share exists yet, so the advice must not be to unseal.
-    let shell = strongroom_testkit::fixture::CliRunner::new(&cluster, "AKIAIOSFODNN7EXAMPLE.a");
+    let shell = strongroom_testkit::fixture::CliRunner::new(
+        &cluster,
+        &format!("AKIAIOSFODNN7EXAMPLE.{}", "a".repeat(40)),
+    );
     let said = shell.expect_output("key list", 1, "form the cluster with `strongroom init`");
     assert!(!said.contains("strongroom unseal"), "{said}");
     cluster.finish().await.unwrap();

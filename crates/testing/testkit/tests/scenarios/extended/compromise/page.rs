@@ -382,7 +382,7 @@ async fn the_people_of_a_provider_that_is_off_are_no_approvers() {
         strongroom approval rule on
         strongroom token revoke --user second",
     );
-    new.shell().expect_output("doctor", 2, "RISK approvers: fewer than two people");
+    new.shell().expect_output("doctor --production", 2, "RISK approvers: fewer than two people");
     new.finish().await;
     old.discard();
 }
