@@ -155,7 +155,9 @@ mod extended {
             shell.expect_output(line, 0, "");
         }
         shell.expect_output("policy attach lister --user app", 0, "");
-        assert_eq!(found("orders --token-file app"), [true, false, false, false]);
+        let said = shell.expect_output("key list orders --token-file app", 1, "5 keys, such as");
+        let is_listed = |id: &String| said.lines().any(|line| line.starts_with(id));
+        assert_eq!(ids.each_ref().map(is_listed), [true, false, false, false]);
         shell.expect_output("token create --user app --role auditor", 1, "strongroom role attach");
         write(&cluster, "wide", &json!({ "Effect": "Allow", "Action": "*", "Resource": "*" }));
         shell.expect_output("policy lint wide", 0, "");
