@@ -207,7 +207,19 @@ impl Trial {
     }
 
     fn statements(&mut self) -> Value {
-        (0..=self.random.below(4)).map(|_| self.statement()).collect()
+        let mut statements = Vec::from_iter((0..=self.random.below(4)).map(|_| self.statement()));
+        // A step that gains something takes two statements that fit, which chance rarely gives.
+        let encrypt = allow("kms:Encrypt", "*");
+        match self.random.below(10) {
+            0 => {
+                let key = self.pick(&["kms:ResourceAliases", "kms:RequestAlias"]);
+                let by_alias = when(encrypt, "ForAnyValue:StringEquals", key, self.pick(&ALIASES));
+                statements.extend([allow("kms:*Alias", "*"), by_alias]);
+            }
+            1 => statements.push(allow(json!(["iam:*Boundary", "iam:Detach*"]), "*")),
+            _ => {}
+        }
+        statements.into()
     }
 
     /// Returns a statement of a key policy or trust policy.
@@ -378,6 +390,9 @@ fn the_review_with_candidates_equals_the_full_one() {
         }
     }
     // The trials must have something to find, and the index must save something.
-    assert!(paths > 1000 && steps.len() >= 8, "{paths} paths, and the steps {steps:?}");
+    assert!(
+        paths > 1000 && steps.len() >= 8 && steps.contains("kms:CreateAlias"),
+        "{paths} paths, and the steps {steps:?}"
+    );
     assert!(fast_rows < full_rows, "{fast_rows} rows with candidates, and {full_rows} without");
 }

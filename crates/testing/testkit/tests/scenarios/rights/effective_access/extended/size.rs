@@ -106,7 +106,8 @@ async fn rows_of_commands(count: usize) -> [u64; 4] {
 #[tokio::test(flavor = "multi_thread")]
 async fn ten_times_the_applications_make_the_commands_read_ten_times_the_rows() {
     // The larger file has more names than other requests may list.
-    let (small, large) = (rows_of_commands(26).await, rows_of_commands(260).await);
+    let count = std::env::var("APPLICATIONS").map_or(260, |count| count.parse().unwrap());
+    let (small, large) = (rows_of_commands(count / 10).await, rows_of_commands(count).await);
     assert!(
         small.iter().zip(large).all(|(small, large)| large <= 12 * small),
         "{small:?} {large:?}"
