@@ -2,7 +2,7 @@
 //! locations that it has left.
 
 use strongroom_audit::Operation;
-use strongroom_base::{AuditSequence, LogIndex, UnixMillis};
+use strongroom_base::{LogIndex, UnixMillis};
 use strongroom_store_proto::store::{EarlierLocation, ManualBackup};
 
 use super::RecordChanges;
@@ -130,10 +130,10 @@ pub(super) fn describe_destruction(
     });
 
     // A restored cluster does not know what the original did after the backup, or whether it still runs.
-    // The first event of the new history tells when that was, unless it is pruned.
     let predates_restore = match ctx.cluster.earlier_histories.last() {
-        Some(earlier) => (ctx.rows.committed_at(AuditSequence(earlier.audit_size))?)
-            .is_none_or(|restored_at| is_after_creation(restored_at.0)),
+        Some(earlier) => {
+            ctx.rows.restored_at(earlier)?.is_none_or(|time| is_after_creation(time.0))
+        }
         None => false,
     };
     let predates_counting =
