@@ -172,9 +172,7 @@ pub use cluster::certificates::{
     remove_certificate_authority, set_certificate_authority, view_certificate_authority,
 };
 pub use cluster::custody::{change_custody, hand_over_root_key, seal_cluster};
-pub use cluster::destruction_status::{
-    DestructionHold, DestructionObstacle, DestructionStatus, set_destruction_status,
-};
+pub use cluster::destruction_status::set_destruction_status;
 pub use cluster::emergency::grant_emergency_access;
 pub use cluster::feeds::{
     AuditFeedState, FeedStart, audit_feeds, delete_audit_feed, record_feed_progress, set_audit_feed,
@@ -277,16 +275,17 @@ pub use rows::{AcceptedRisks, ExposedCredentials, RiskAcceptance};
 pub use rows::{
     AccessKeyLastUse, Alias, ApprovalRule, Approver, AttachedPolicies, AttachmentCount,
     AuditArchive, AuditFeed, AuditRetentionLimits, AuditSettings, BackupRuns, BackupSchedule,
-    CallerCertificate, CertificateAuthority, ClientToken, DeletedCredential, FeedProgress,
-    FeedTarget, FixedRoleState, Grant, GranteeGrants, Group, IamPermissions, IdentityProvider,
-    ImportParameters, ImportedMaterial, InlinePolicy, JournalEntry, Key, KeyAliases, KeyGrants,
-    KeyImports, KeyManager, KeyOrigin, KeyPolicy, KeyState, KeyTags, KeyTask, KeyVersionOrigin,
-    LastBackup, LockOutRecord, ManagedPolicy, NameGeneration, NodeInvitation, ObjectStoreAccess,
-    PendingChange, PendingChanges, PendingImport, PendingStep, PendingStepsPiece, PolicyDetails,
-    PolicyVersion, Principal, PrincipalAttachments, PrincipalByName, PrincipalKind,
-    RestorationInfo, RestoredKeyVersion, RoleTokensGeneration, RoleTrust, RotationSchedule,
-    RotationType, Row, ScheduledDeletion, ScheduledKeyTask, ServiceKeys, StrictPermissions,
-    TokenById, TokenRecord, TypedRow, UserAccessKey,
+    CallerCertificate, CertificateAuthority, ClientToken, DeletedCredential, DestructionHold,
+    DestructionObstacle, DestructionStatus, FeedProgress, FeedTarget, FixedRoleState, Grant,
+    GranteeGrants, Group, IamPermissions, IdentityProvider, ImportParameters, ImportedMaterial,
+    InlinePolicy, JournalEntry, Key, KeyAliases, KeyGrants, KeyImports, KeyManager, KeyOrigin,
+    KeyPolicy, KeyState, KeyTags, KeyTask, KeyVersionOrigin, LastBackup, LockOutRecord,
+    ManagedPolicy, NameGeneration, NodeInvitation, ObjectStoreAccess, PendingChange,
+    PendingChanges, PendingImport, PendingStep, PendingStepsPiece, PolicyDetails, PolicyVersion,
+    Principal, PrincipalAttachments, PrincipalByName, PrincipalKind, RestorationInfo,
+    RestoredKeyVersion, RoleTokensGeneration, RoleTrust, RotationSchedule, RotationType, Row,
+    ScheduledDeletion, ScheduledKeyTask, ServiceKeys, StrictPermissions, TokenById, TokenRecord,
+    TypedRow, UserAccessKey,
 };
 pub use rows::{
     BackupCopies, DeletedKey, DeletedKeyId, DeletedKeyNotes, DeletedKeyTags, DeletionQueue,

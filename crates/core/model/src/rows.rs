@@ -10,6 +10,7 @@ mod backups;
 mod certificates;
 pub(crate) mod cluster;
 mod deleted_keys;
+mod destruction_status;
 mod exposed;
 mod feeds;
 mod grants;
@@ -47,6 +48,7 @@ pub use deleted_keys::{
     BackupCopies, DeletedKey, DeletedKeyId, DeletedKeyNotes, DeletedKeyTags, DeletionQueue,
     Destruction, DestructionProgress, EventProof, QueuedDeletion,
 };
+pub use destruction_status::{DestructionHold, DestructionObstacle, DestructionStatus};
 pub use exposed::ExposedCredentials;
 pub use feeds::{AuditFeed, FeedProgress, FeedTarget};
 pub use grants::{Grant, GranteeGrants, KeyGrants};

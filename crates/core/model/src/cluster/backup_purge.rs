@@ -10,7 +10,7 @@ use strongroom_audit::{Operation, Reason};
 use strongroom_base::{KeyId, LogIndex, NodeId, UnixMillis};
 use strongroom_store_proto::store::BackupPurge;
 
-use super::{backups::truncate_failure_message, destruction_status::DestructionStatus};
+use super::backups::truncate_failure_message;
 use crate::{
     access::{
         AuthenticatedCaller,
@@ -21,7 +21,7 @@ use crate::{
     decision_context::DecisionContext,
     errors::{FieldProblem, Refusal},
     events::{EventDraft, facts},
-    rows::{BackupRuns, BackupSchedule, read::ReadError, tables::RowId},
+    rows::{BackupRuns, BackupSchedule, DestructionStatus, read::ReadError, tables::RowId},
     utc_date,
 };
 

@@ -6,7 +6,7 @@ use strongroom_crypto::SecretBytes;
 use strongroom_store_proto::{self as format, store};
 
 use super::invalid_field;
-use crate::{cluster::destruction_status::DestructionStatus, rows::cluster::RecordError};
+use crate::rows::{DestructionStatus, cluster::RecordError};
 
 /// The interval, retention and location of automatic backups. Has no `Debug`, because it contains a
 /// secret.

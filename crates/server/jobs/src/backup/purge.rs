@@ -110,14 +110,36 @@ fn deletions_if_ready(
     );
     let key = KeyId::from_bytes(request.key_id.as_slice().try_into()?);
     let Some(secrets) = core.lifecycle.secrets() else { return Ok(None) };
-    let records =
-        internal_transactions::decide_on(core, &secrets, |ctx| deletions_of_key(core, ctx, key))?;
+    let (records, latest) = internal_transactions::decide_on(core, &secrets, |ctx| {
+        anyhow::Ok((deletions_of_key(core, ctx, key)?, latest_deletions(core, ctx, request)?))
+    })?;
     let progress = &scheduled.progress;
-    let copied_point = |record: &DeletedKey| {
-        DeletionPoint::new(record.deleted_at, record.progress)
-            .filter(|point| !progress.is_copying_log() || point.settled_index <= progress.copied)
+    let copied_points = |records: Vec<DeletedKey>| -> Option<Vec<_>> {
+        let waiting = records.iter().filter(|record| record.destruction.is_none());
+        let copied_point = |record: &DeletedKey| {
+            DeletionPoint::new(record.deleted_at, record.progress).filter(|point| {
+                !progress.is_copying_log() || point.settled_index <= progress.copied
+            })
+        };
+        waiting.map(copied_point).collect()
     };
-    Ok(records.iter().filter(|record| record.destruction.is_none()).map(copied_point).collect())
+    // The other deleted keys are given up too, so they should be destroyed too.
+    Ok(copied_points(latest).and(copied_points(records)))
+}
+
+/// Returns the records of the last waiting deletions before a request, which settle last.
+fn latest_deletions(
+    core: &NodeCore,
+    ctx: &DecisionContext<'_>,
+    request: &BackupPurge,
+) -> anyhow::Result<Vec<DeletedKey>> {
+    let waiting = preview::waiting_deletions(core)?;
+    let earlier = waiting.iter().filter(|deletion| deletion.deleted_at.0 <= request.requested_ms);
+    let mut records = Vec::new();
+    for deletion in earlier.rev().take(model::DELETIONS_PER_DECISION_MAX) {
+        records.extend(model::find_deleted_key(ctx, deletion.id)?.as_deref().cloned());
+    }
+    Ok(records)
 }
 
 /// One attempt at a purge.

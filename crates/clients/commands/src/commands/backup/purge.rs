@@ -32,8 +32,8 @@ such as a bucket's old versions, it says what, and exits with code 3.
 Example:
   strongroom backup purge 1234abcd-12ab-34cd-56ef-1234567890ab")]
 pub(crate) struct PurgeArgs {
-    /// Id or ARN of a deleted key, or of a key whose imported material is deleted
-    #[arg(value_name = "KEY")]
+    /// Id or ARN of a deleted key, or of a key with deleted material
+    #[arg(value_name = "KEY_ID")]
     key_id: String,
     /// Give up the restore points without asking
     #[arg(long)]
@@ -69,8 +69,9 @@ pub(super) async fn run(args: &PurgeArgs, session: &CommandSession) -> anyhow::R
         let requested = requested.context("the node did not say which purge it has begun")?;
         let purged = with_spinner(output, "purging", wait_for_purge(args, session, &requested));
         deleted_backups = purged.await?.deleted_backups;
-        output
-            .print_text(format!("Deleted {deleted_backups} backups, and the log before them."))?;
+        output.print_text(format!(
+            "The backups are purged. Older backups deleted: {deleted_backups}."
+        ))?;
         state = with_spinner(output, "waiting for the destruction", wait_for_end(args, session))
             .await?;
     }
@@ -81,7 +82,7 @@ pub(super) async fn run(args: &PurgeArgs, session: &CommandSession) -> anyhow::R
     }
     let key = &args.key_id;
     output.print_text(printable(&match (destroyed, obstacle.as_str()) {
-        (true, _) => format!("It is destroyed. See: strongroom key destruction-certificate {key}"),
+        (true, _) => format!("It is destroyed. See: strongroom key show {key}"),
         (false, "") => format!("It is not destroyed yet. See: strongroom key show {key}"),
         (false, obstacle) => format!("It is not destroyed yet: {obstacle}."),
     }))?;

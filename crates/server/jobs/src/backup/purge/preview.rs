@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use anyhow::Context as _;
 use strongroom_base::{KeyId, UnixMillis};
-use strongroom_model::{self as model, DeletionQueue, PURGE_LISTED_KEYS_MAX, PurgeBackups};
+use strongroom_model::{
+    self as model, Deletion, DeletionQueue, PURGE_LISTED_KEYS_MAX, PurgeBackups,
+};
 use strongroom_node::{commit::internal_transactions, core::NodeCore};
 use strongroom_store_proto::store::BackupPurge;
 use strongroom_wire::v1;
@@ -27,14 +29,8 @@ pub fn preview_purge(
 ) -> anyhow::Result<(PurgeBackups, v1::PurgeBackupsResponse)> {
     // Read this first: a deletion that the listing misses then makes the purge fail.
     let last_deletion = last_material_deletion(core)?;
-    let (mut other_keys, mut after) = (BTreeSet::new(), None);
-    loop {
-        let queue = DeletionQueue::AwaitsDestruction;
-        let page = queue_page(&core.replica.state.latest(), queue, after, QUEUE_PAGE)?;
-        let Some(last) = page.last() else { break };
-        after = Some(*last);
-        other_keys.extend(page.iter().map(|deletion| deletion.id.key));
-    }
+    let mut other_keys =
+        BTreeSet::from_iter(waiting_deletions(core)?.iter().map(|other| other.id.key));
     other_keys.remove(&key);
 
     let secrets = core.lifecycle.secrets().context("the node is sealed")?;
@@ -61,6 +57,19 @@ pub fn preview_purge(
             PurgeBackups { key, is_waiting, other_keys, last_deletion, oldest_restore_point };
         Ok((request, response))
     })
+}
+
+/// Lists the deletions that await their destruction, oldest first, without reading their records.
+pub(super) fn waiting_deletions(core: &NodeCore) -> anyhow::Result<Vec<Deletion>> {
+    let (tables, mut all) = (core.replica.state.latest(), Vec::new());
+    loop {
+        let after = all.last().copied();
+        let page = queue_page(&tables, DeletionQueue::AwaitsDestruction, after, QUEUE_PAGE)?;
+        if page.is_empty() {
+            return Ok(all);
+        }
+        all.extend(page);
+    }
 }
 
 /// Converts a stored purge to its gRPC message.

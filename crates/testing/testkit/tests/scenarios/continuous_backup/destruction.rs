@@ -136,6 +136,12 @@ mod long_continuous_backup {
         }
 
         site.cluster.node(3).stop(PATIENCE).await.unwrap();
+        // Its last report counts for a few seconds.
+        let leader = site.cluster.leader().await.unwrap();
+        until("the leader misses it", async || {
+            leader.log().unwrap().contains("node 3 went silent")
+        })
+        .await;
         fs::remove_file(path(last)).unwrap();
         site.is_blocked_by(&key, "unerased_member", "member is down", "node 3").await;
         site.cluster.node(3).start().await.unwrap();
@@ -155,7 +161,7 @@ mod long_continuous_backup {
         site.says(&format!("backup purge {key} --yes"), 3, "rules decide the date");
         assert_eq!(site.deletion(&key)["expected_destruction_ms"], 0);
         let newest = store.names();
-        site.says(&format!("backup purge {key} --yes"), 3, "Deleted 0 backups");
+        site.says(&format!("backup purge {key} --yes"), 3, "backups deleted: 0.");
         assert!(
             newest
                 .iter()

@@ -177,7 +177,7 @@ fn location_rows(
     let purge = backups.purge.as_ref().map_or_else(String::new, |purge| {
         let result = match (purge.finished, purge.problem.as_str()) {
             (false, _) => "in progress".to_owned(),
-            (true, "") => format!("deleted {} backups", purge.deleted_backups),
+            (true, "") => format!("done, backups deleted: {}", purge.deleted_backups),
             (true, problem) => format!("failed, because {problem}"),
         };
         format!("{}: {result}", time_text(purge.requested_ms))
