@@ -151,6 +151,27 @@ const ASSUME: &str =
     "AssumeRole&RoleArn=arn:aws:iam::000000000000:role/reader&RoleSessionName=test";
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_deny_that_a_cluster_refuses_is_accepted_as_in_aws() {
+    let folder = TempDir::new().unwrap();
+    let denial = json!({
+        "Effect": "Deny", "Action": "kms:Decrypt", "Resource": "arn:aws:kms:eu-north-1:111122223333:key/*",
+    });
+    let policy = json!({ "Statement": denial });
+    let seed = json!({ "policies": { "seeded": policy } });
+    fs::write(folder.path().join("seed.json"), seed.to_string()).unwrap();
+    let dev = Dev::start(folder.path(), "dev --emulator --apply seed.json").await;
+    let test = dev.stranger();
+    query(&test, "iam", &format!("CreatePolicy&PolicyName=guard&PolicyDocument={policy}")).await;
+
+    test.s3("PUT", "/data", &[], "").await.unwrap();
+    let policy = json!({ "Statement": {
+        "Effect": "Deny", "Principal": { "AWS": "111122223333" }, "Action": "s3:*", "Resource": "arn:aws:s3:::data",
+    } });
+    test.s3("PUT", "/data?policy=", &[], policy.to_string()).await.unwrap();
+    dev.kill().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn strangers_have_every_right_and_issued_credentials_only_their_own() {
     let folder = seeded_folder();
     let line = "STRONGROOM_DEV_EMULATOR=1 STRONGROOM_DEV_APPLY=keys.toml AWS_REGION=eu-west-1";
