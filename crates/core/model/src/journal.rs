@@ -5,9 +5,7 @@
 //! the same transaction.
 
 mod compare;
-mod earlier_documents;
 mod entry;
-mod id;
 pub(crate) mod own_changes;
 mod properties;
 pub(crate) mod rewind;
@@ -18,15 +16,14 @@ use strongroom_audit::{AuditEventKind, LeafOutcome, Operation};
 use strongroom_base::limits;
 use strongroom_operations::{CallEffect, SideEffect};
 
-pub(crate) use self::earlier_documents::has_earlier_document;
 use self::{compare::PropertyChanges, entry::JournalEntryWriter};
 pub use self::{
     compare::compare_plain_records,
-    id::{JournalEntryId, PersonTag},
     own_changes::OwnChanges,
     upkeep::{JournalUsage, add_to_change_counter, prune_journal_rows},
     view::{ChangeFilter, ChangeView, DifferenceView, JournalReader},
 };
+pub use crate::rows::journal_id::{JournalEntryId, PersonTag};
 use crate::{
     AttemptMetadata, AuthenticatedCaller, Decision, DecisionContext, EncodedTransaction, RowId,
     RowTable, TransactionEncryptor, TransactionTooLarge, encode_transaction,

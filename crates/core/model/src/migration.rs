@@ -45,7 +45,7 @@ use crate::{
     rows::{
         BackupSchedule, IamPermissions, Principal, PrincipalAttachments,
         cluster::ClusterInfo,
-        migration::{MigrationState, condition_keys_hash, name_hash},
+        migration::{MigrationState, name_hash},
         read::ReadError,
         tables::{RowId, RowTable},
     },
@@ -215,12 +215,6 @@ pub fn release_unneeded_holds(ctx: &DecisionContext<'_>, held: &HeldChanges) -> 
 pub fn require_provider_released(ctx: &DecisionContext<'_>, name: &str) -> Result<(), Refusal> {
     let hash = name_hash(ctx.index, RowTable::IdentityProviders, name);
     if ctx.cluster.migration.holds_name(&hash) { Err(Refusal::HeldByMigration) } else { Ok(()) }
-}
-
-/// Whether the values of the new condition keys must not give access yet. Before the migration, those
-/// keys have no values at all.
-pub(crate) fn holds_condition_keys(ctx: &DecisionContext<'_>) -> bool {
-    ctx.cluster.is_migrated() && ctx.cluster.migration.holds_name(&condition_keys_hash(ctx.index))
 }
 
 /// Ends all holds. `code` must be that of the list `held`, so that the administrator accepts only

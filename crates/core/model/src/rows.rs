@@ -18,6 +18,7 @@ mod iam;
 mod identities;
 mod import;
 mod journal;
+pub(crate) mod journal_id;
 mod key;
 mod kmip;
 pub(crate) mod migration;
@@ -56,6 +57,7 @@ pub use iam::{IamPermissions, InlinePolicy, NameGeneration, PolicyDetails, Polic
 pub use identities::{AccessKeyLastUse, IdentityProvider, RoleTrust, UserAccessKey};
 pub use import::{ImportParameters, ImportedMaterial, KeyImports, PendingImport};
 pub use journal::{DeletedCredential, JournalEntry, LockOutRecord};
+pub(crate) use journal::{object_of, parse_principal_object, principal_object};
 pub use key::{
     ClientToken, Key, KeyManager, KeyOrigin, KeyState, RotationSchedule, ScheduledDeletion,
 };

@@ -11,8 +11,12 @@ use super::{
 use crate::{
     Role,
     decision::{DecisionReader, ReadOutcome},
+    decision_context::DecisionContext,
     errors::Refusal,
-    rows::{IamPermissions, cluster::ClusterInfo, read::ReadError, tables::RowId},
+    rows::{
+        IamPermissions, cluster::ClusterInfo, migration::condition_keys_hash, read::ReadError,
+        tables::RowId,
+    },
 };
 
 /// Whether the caller must not get what policies allow only since the migration. The fixed role
@@ -29,6 +33,12 @@ fn is_iam_held(
         migration.is_unfinished || migration.holds_iam
     };
     Ok(is_held && caller.role != Role::Administrator)
+}
+
+/// Whether the values of the new condition keys must not give access yet. Before the migration, those
+/// keys have no values at all.
+pub(crate) fn holds_condition_keys(ctx: &DecisionContext<'_>) -> bool {
+    ctx.cluster.is_migrated() && ctx.cluster.migration.holds_name(&condition_keys_hash(ctx.index))
 }
 
 /// Refuses a request that no policy could allow before the migration, while IAM is held back.

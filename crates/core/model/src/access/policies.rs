@@ -7,6 +7,7 @@
 
 pub(crate) mod changes;
 mod checks;
+mod earlier_documents;
 pub(crate) mod holders;
 pub(crate) mod inline;
 pub(crate) mod versions;

@@ -1,18 +1,15 @@
 //! Turns a decision's property changes into journal rows.
 
 use prost::Message as _;
-use strongroom_base::{KeyId, PrincipalId};
+use strongroom_base::PrincipalId;
 use strongroom_operations::{JournalProperty, ObjectKind};
 use strongroom_store_proto::store::{JournalDifference, JournalPart, JournalRow};
 
-use super::{
-    JournalContext, JournalEntryId, JournalOutcome, PersonTag, compare::PropertyChanges,
-    id::object_bits, properties::principal_object,
-};
+use super::{JournalContext, JournalEntryId, JournalOutcome, PersonTag, compare::PropertyChanges};
 use crate::{
     AuthenticatedCaller, Decision, EventDraft, Row, RowChange, RowId, RowTable, TypedRow,
     events::ALIAS_NAME_PARAMETER,
-    rows::{DeletedCredential, JournalEntry},
+    rows::{DeletedCredential, JournalEntry, journal_id::object_bits, principal_object},
     transaction::derive_for_position,
 };
 
@@ -237,15 +234,6 @@ pub(super) fn related_objects(difference: &JournalDifference) -> Vec<String> {
         Some(JournalProperty::AttachedPolicy) => vec![ObjectKind::Policy.object(&difference.item)],
         Some(JournalProperty::Membership) => vec![ObjectKind::Group.object(&difference.item)],
         _ => Vec::new(),
-    }
-}
-
-/// Returns the object of a stored part. For a key, the name is omitted in storage and rebuilt from
-/// the row id.
-pub(super) fn object_of(part: &JournalPart) -> String {
-    match KeyId::from_slice(&part.row_id) {
-        Ok(key) if part.object.is_empty() => ObjectKind::Key.object(key),
-        _ => part.object.clone(),
     }
 }
 

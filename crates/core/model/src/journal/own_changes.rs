@@ -6,9 +6,10 @@ use strongroom_base::{KeyId, PrincipalId, RequestId, UnixMillis};
 use strongroom_operations::{JournalProperty, ObjectKind};
 use strongroom_store_proto::store::JournalPart;
 
-use super::{JournalEntryId, PersonTag, entry::object_of, properties::parse_principal_object};
+use super::{JournalEntryId, PersonTag};
 use crate::{
-    AuthenticatedCaller, DecisionContext, ReadError, ReadSet, RowId, RowTable, rows::JournalEntry,
+    AuthenticatedCaller, DecisionContext, ReadError, ReadSet, RowId, RowTable,
+    rows::{JournalEntry, object_of, parse_principal_object},
 };
 
 /// How much earlier than its request an entry can seem, because the nodes' clocks differ.

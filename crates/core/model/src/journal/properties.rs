@@ -18,21 +18,6 @@ use subtle::ConstantTimeEq as _;
 
 use crate::{ClusterInfo, EventDraft, RowId, RowTable, rows::*};
 
-/// The object prefix for users and roles. They are journalled by id, and their names are looked up
-/// when the journal is read.
-const PRINCIPAL_OBJECT_PREFIX: &str = "principal/";
-
-/// Returns `principal/ID`, the name under which the journal of changes records a user or role.
-pub(super) fn principal_object(id: PrincipalId) -> String {
-    format!("{PRINCIPAL_OBJECT_PREFIX}{id}")
-}
-
-/// Returns the id in the journal's object name `principal/ID`, or `None` for any other kind of
-/// object.
-pub(super) fn parse_principal_object(object: &str) -> Option<PrincipalId> {
-    object.strip_prefix(PRINCIPAL_OBJECT_PREFIX)?.parse().ok()
-}
-
 pub(super) fn constant_time_eq(one: &[u8], other: &[u8]) -> bool {
     one.ct_eq(other).into()
 }

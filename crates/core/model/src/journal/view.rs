@@ -8,12 +8,7 @@ use strongroom_base::{AttemptId, CertificateId, KeyId, NodeId, PrincipalId, Unix
 use strongroom_operations::{JournalProperty, ObjectKind};
 use strongroom_store_proto::store::{JournalDifference, JournalPart, JournalRow, PlainName};
 
-use super::{
-    JournalEntryId, PersonTag,
-    entry::{object_of, related_objects},
-    id::object_bits,
-    properties::{PropertySet, parse_principal_object, principal_object},
-};
+use super::{JournalEntryId, PersonTag, entry::related_objects, properties::PropertySet};
 use crate::{
     AuthenticatedCaller, DecisionContext, DesiredMemberList, FEEDS_MAX, FieldProblem, FoundRow,
     KeyReadScope, ListRows, PresentedCredentials, Principal, PrincipalReference, ReadError,
@@ -27,6 +22,7 @@ use crate::{
     decision::{DecisionReader, or_return},
     keys::key_policies::default_key_policy_text,
     resolve_principals,
+    rows::{journal_id::object_bits, object_of, parse_principal_object, principal_object},
     search_names::{
         CallerDetail, CallerName, KeyName, KeySelection, SearchedKeys, is_known_credential,
         is_known_object,

@@ -1,7 +1,8 @@
 //! Rows of the journal of changes, and of lock-outs. They have no `Debug`, so that names stay out
 //! of traces.
 
-use strongroom_base::{AccountId, PrincipalId, UnixMillis};
+use strongroom_base::{AccountId, KeyId, PrincipalId, UnixMillis};
+use strongroom_operations::ObjectKind;
 use strongroom_store_proto::{self as format, store};
 
 use super::invalid_field;
@@ -19,6 +20,30 @@ impl JournalEntry {
     /// Decodes one entry of the journal of changes from the plaintext of its row.
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
         Ok(Self(format::decode("JournalRow", bytes)?))
+    }
+}
+
+/// The object prefix for users and roles. They are journalled by id, and their names are looked up
+/// when the journal is read.
+const PRINCIPAL_OBJECT_PREFIX: &str = "principal/";
+
+/// Returns `principal/ID`, the name under which the journal of changes records a user or role.
+pub(crate) fn principal_object(id: PrincipalId) -> String {
+    format!("{PRINCIPAL_OBJECT_PREFIX}{id}")
+}
+
+/// Returns the id in the journal's object name `principal/ID`, or `None` for any other kind of
+/// object.
+pub(crate) fn parse_principal_object(object: &str) -> Option<PrincipalId> {
+    object.strip_prefix(PRINCIPAL_OBJECT_PREFIX)?.parse().ok()
+}
+
+/// Returns the object of a stored part. For a key, the name is omitted in storage and rebuilt from
+/// the row id.
+pub(crate) fn object_of(part: &store::JournalPart) -> String {
+    match KeyId::from_slice(&part.row_id) {
+        Ok(key) if part.object.is_empty() => ObjectKind::Key.object(key),
+        _ => part.object.clone(),
     }
 }
 

@@ -5,10 +5,10 @@ use strongroom_policy::{
     self as policy, ArnScope, LintWarning, PolicyDocument, PolicySite, RefusalRules,
 };
 
-use super::ParsedPolicy;
+use super::{ParsedPolicy, earlier_documents::has_earlier_document};
 use crate::{
     decision::ReadOutcome, decision_context::DecisionContext, errors::Refusal,
-    journal::has_earlier_document, rows::cluster::ClusterInfo,
+    rows::cluster::ClusterInfo,
 };
 
 impl ClusterInfo {

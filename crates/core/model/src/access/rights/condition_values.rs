@@ -9,7 +9,7 @@ use strongroom_policy::{self as policy, Action, ConditionValue, ConditionValues,
 
 use super::{AccessRequest, AccessTarget};
 use crate::{
-    access::{AuthenticatedCaller, sessions::session_user_id},
+    access::{AuthenticatedCaller, held_back::holds_condition_keys, sessions::session_user_id},
     algorithms::KeyAlgorithm,
     decision::DecisionReader,
     rows::{Key, KeyAliases, KeyTags, read::ReadError, schedule::days_to_ms, tables::RowId},
@@ -279,8 +279,7 @@ impl ConditionValues for RequestConditionValues<'_, '_, '_> {
     }
 
     fn is_held_back(&self, key: policy::Key) -> bool {
-        policy::NEW_CONDITION_KEYS.contains(&key)
-            && crate::migration::holds_condition_keys(self.reader.borrow().ctx)
+        policy::NEW_CONDITION_KEYS.contains(&key) && holds_condition_keys(self.reader.borrow().ctx)
     }
 
     fn context_len(&self) -> usize {

@@ -3,7 +3,7 @@
 use serde_json::json;
 use strongroom_operations::{JournalProperty, ObjectKind, stored_text::journal::PATH_PREFIX};
 
-use super::{PropertySet, expiry_suffix, format_options, principal_object};
+use super::{PropertySet, expiry_suffix, format_options};
 use crate::rows::*;
 
 impl PropertySet {

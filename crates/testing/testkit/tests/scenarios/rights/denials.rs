@@ -26,7 +26,9 @@ async fn a_deny_that_cannot_hold_is_refused_in_every_kind_of_policy() {
         refused(site.put("guard", &denial).await, "MALFORMED_POLICY", words);
         let inline = json!({ "holder": "user/ann", "policy_name": "guard", "document": text });
         refused(site.root.call("Iam/PutInlinePolicy", inline).await, "MALFORMED_POLICY", words);
-        let form = format!("Version=2010-05-08&Action=CreatePolicy&PolicyName=guard&PolicyDocument={text}");
+        let form = format!(
+            "Version=2010-05-08&Action=CreatePolicy&PolicyName=guard&PolicyDocument={text}"
+        );
         let (_, xml) = ann.aws.query("iam", &form).await.unwrap();
         assert!(element(&xml, "Code") == "MalformedPolicyDocument" && xml.contains(words), "{xml}");
         let policy = key_policy(denial.clone());

@@ -5,9 +5,13 @@ use strongroom_operations::{JournalProperty, ObjectKind};
 use strongroom_policy::compact_json;
 use strongroom_store_proto::store::JournalDifference;
 
-use super::{JournalEntryId, entry::object_of, id::object_bits, properties::principal_object};
 use crate::{
-    DecisionContext, PrincipalReference, ReadError, ReadSet, resolve_principals, rows::JournalEntry,
+    DecisionContext, PrincipalReference, ReadError, ReadSet, resolve_principals,
+    rows::{
+        JournalEntry,
+        journal_id::{JournalEntryId, object_bits},
+        object_of, principal_object,
+    },
 };
 
 /// The properties whose values are policy documents.
@@ -20,7 +24,7 @@ const DOCUMENTS: [JournalProperty; 4] = [
 
 /// Whether a recent change replaced or deleted the document `text` of `object`, such as `role/shop`.
 /// Entries never change, so they stay out of the read set.
-pub(crate) fn has_earlier_document(
+pub(super) fn has_earlier_document(
     ctx: &DecisionContext<'_>,
     object: &str,
     text: &str,

@@ -27,14 +27,14 @@ pub struct PersonTag(u64);
 
 impl PersonTag {
     /// Computes a person's tag. `None` represents operators and the cluster itself.
-    pub(super) fn for_person(index: &dyn NameIndex, person: Option<PrincipalId>) -> Self {
+    pub(crate) fn for_person(index: &dyn NameIndex, person: Option<PrincipalId>) -> Self {
         let hash = person.map(|id| index.row_id_for_name(RowTable::Journal, id.as_bytes()));
         Self(hash.map_or(0, |hash| u64_from_big_endian(&hash.as_bytes()[..6])))
     }
 }
 
 /// Returns the bits that an object sets in a row id's Bloom filter.
-pub(super) fn object_bits(index: &dyn NameIndex, object: &str) -> u64 {
+pub(crate) fn object_bits(index: &dyn NameIndex, object: &str) -> u64 {
     let hash = index.row_id_for_name(RowTable::Journal, object.as_bytes());
     hash.as_bytes()[..3].iter().fold(0, |bits, byte| bits | 1 << (byte % BLOOM_FILTER_BITS))
 }
@@ -44,14 +44,14 @@ pub(super) fn object_bits(index: &dyn NameIndex, object: &str) -> u64 {
 pub struct JournalEntryId {
     /// The revision of the decision that made the change. It is stored inverted, so that the newest
     /// entries sort first.
-    pub(super) revision: Revision,
+    pub(crate) revision: Revision,
     /// An upper limit on the time of the entry's changes.
     pub time: UnixMillis,
     /// The person whose share of the journal's space the entry uses.
     pub person: PersonTag,
     /// A Bloom filter of the objects that the entry concerns, so that a search can skip entries
     /// without decrypting them.
-    pub(super) object_filter: u64,
+    pub(crate) object_filter: u64,
 }
 
 impl JournalEntryId {
@@ -67,7 +67,7 @@ impl JournalEntryId {
     }
 
     /// Returns the id of the row that counts a person's unjournalled changes in the hour of `now`.
-    pub(super) fn counter_row(person: PersonTag, now: UnixMillis) -> RowId {
+    pub(crate) fn counter_row(person: PersonTag, now: UnixMillis) -> RowId {
         let time = UnixMillis(now.0.next_multiple_of(HOUR_MS));
         Self { revision: Revision::ABSENT, time, person, object_filter: u64::MAX }
             .to_row_id(&[0; 16])
@@ -75,7 +75,7 @@ impl JournalEntryId {
 
     /// Encodes the fields as a journal row id. The last eight bytes of the attempt id make it
     /// unique.
-    pub(super) fn to_row_id(self, attempt: &[u8; 16]) -> RowId {
+    pub(crate) fn to_row_id(self, attempt: &[u8; 16]) -> RowId {
         let mut id = [0; RowId::LEN_MAX];
         id[..8].copy_from_slice(&(!self.revision.0).to_be_bytes());
         id[8..13].copy_from_slice(&self.time.0.div_ceil(1000).to_be_bytes()[3..]);
