@@ -105,6 +105,11 @@ pub(super) async fn unshare_key_with_team(
     let end_state =
         EndState::NoAccess(KeyAccess { key_id, holders, actions, context: <_>::default() });
     let mut report = removal::check(session, Some(&end_state)).await;
+    if others.is_history_hidden {
+        report.outcome = report.outcome.max(Outcome::Unknown);
+        let problem = "the keys that the alias named earlier: name the key by its id instead";
+        report.unchecked.insert(problem.to_owned());
+    }
     if others.has_earlier_key {
         report.outcome = Outcome::NotReached;
     }
@@ -117,6 +122,8 @@ struct OtherShares {
     warnings: Vec<String>,
     /// Whether the team still has a key that the given alias named earlier.
     has_earlier_key: bool,
+    /// Whether the team has other shares, and the alias's earlier keys could not be read.
+    is_history_hidden: bool,
 }
 
 /// Returns a warning for each remaining share that the caller may have meant. If nothing was shared
@@ -128,12 +135,14 @@ async fn find_other_shares(
 ) -> anyhow::Result<OtherShares> {
     let (team, policy) = (args.team.name(), teams::fetch_team_policy(session, &args.team).await?);
     let mut shares = TeamBoundary::new(&args.team, &policy.arn, &policy.document).shares()?;
-    let mut earlier = BTreeSet::new();
+    let (mut earlier, mut is_history_hidden) = (BTreeSet::new(), false);
     if let Some(start) = args.key_id.find("alias/").filter(|_| !shares.is_empty()) {
         let request =
             ListChangesRequest { object: args.key_id[start..].to_owned(), ..<_>::default() };
-        let moves = history::latest(session, request, 100).await.unwrap_or_default();
-        earlier.extend(moves.into_iter().flat_map(|it| it.differences).filter_map(|it| it.before));
+        let moves = history::latest(session, request, 100).await;
+        is_history_hidden = moves.is_none();
+        let differences = moves.into_iter().flatten().flat_map(|change| change.differences);
+        earlier.extend(differences.filter_map(|difference| difference.before));
     }
     shares.retain(|key_id, _| !was_shared || earlier.contains(key_id));
     let aliases = names::Aliases::of(session, shares.keys().cloned().collect()).await;
@@ -150,7 +159,7 @@ async fn find_other_shares(
         )
     };
     let has_earlier_key = shares.keys().any(|key_id| earlier.contains(key_id));
-    Ok(OtherShares { warnings: shares.into_iter().map(describe).collect(), has_earlier_key })
+    Ok(OtherShares { warnings: shares.into_iter().map(describe).collect(), has_earlier_key, is_history_hidden })
 }
 
 /// Adds the actions that new teams get to an existing team's policy.
