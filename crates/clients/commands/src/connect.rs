@@ -79,10 +79,7 @@ pub fn with_session<F: Future<Output = anyhow::Result<u8>>>(
     environment: &Environment,
     command: impl FnOnce(CommandSession) -> F,
 ) -> anyhow::Result<u8> {
-    without_session(async {
-        let session = CommandSession::open(global, environment)?;
-        crate::removal::run_and_check(&session, Box::pin(session.clone().run(command))).await
-    })
+    without_session(async { CommandSession::open(global, environment)?.run(command).await })
 }
 
 /// Sends a request to each node in turn, skipping those that are unavailable or untrusted, and

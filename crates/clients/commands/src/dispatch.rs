@@ -116,7 +116,11 @@ impl Dispatcher<'_> {
         };
         let global = holder.as_ref().map_or(&cli.global, |(global, _ca_file)| global);
         let result = match self.prepare(cli.command, global) {
-            RunnableCommand::Connected(command) => with_session(global, self.environment, command),
+            RunnableCommand::Connected(command) => {
+                with_session(global, self.environment, async |session| {
+                    crate::removal::run_and_check(&session, command(session.clone())).await
+                })
+            }
             RunnableCommand::Standalone(command) => command(),
         };
         let code = result.map_err(|error| {

@@ -1,6 +1,6 @@
 //! Runs the check after a removal of access, and prints its findings (ADR 0125).
 //!
-//! Every command that has a session gets the check without asking for it. A command calls this module
+//! Every command that calls a cluster as a user gets the check without asking for it. A command calls this module
 //! only if it names an end state, or has warnings of its own in its JSON output.
 
 use std::cell::Cell;
@@ -8,11 +8,9 @@ use std::cell::Cell;
 use serde::Serialize;
 use strongroom_admin_workflows::removal::{self, EndState, Outcome, RemovalReport, SentChange};
 
-use crate::{
-    commands::EXIT_SUCCESS, connect::CommandSession, output::printable, progress::with_spinner,
-    stdio,
-};
+use crate::{connect::CommandSession, output::printable, progress::with_spinner, stdio};
 
+const EXIT_REACHED: u8 = 0;
 /// The exit code of a command that names an end state, if that is not reached or can't be checked.
 pub(crate) const EXIT_NOT_REACHED: u8 = 3;
 
@@ -105,7 +103,7 @@ pub(crate) fn finish(
     warnings.extend(report.warnings());
     print_warnings(session, &warnings)?;
     let problem = match report.outcome {
-        Outcome::Reached => return Ok(EXIT_SUCCESS),
+        Outcome::Reached => return Ok(EXIT_REACHED),
         Outcome::Unknown => "it is not known whether the access has ended",
         Outcome::NotReached => "the access has not ended",
     };

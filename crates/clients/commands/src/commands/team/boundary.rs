@@ -159,7 +159,11 @@ async fn find_other_shares(
         )
     };
     let has_earlier_key = shares.keys().any(|key_id| earlier.contains(key_id));
-    Ok(OtherShares { warnings: shares.into_iter().map(describe).collect(), has_earlier_key, is_history_hidden })
+    Ok(OtherShares {
+        warnings: shares.into_iter().map(describe).collect(),
+        has_earlier_key,
+        is_history_hidden,
+    })
 }
 
 /// Adds the actions that new teams get to an existing team's policy.

@@ -231,7 +231,9 @@ impl RemovalScope {
             let (worked, works) = (works(&change.before), works(&change.after));
             let is_lost = match stored.property {
                 P::Token | P::AccessKey | P::CertificateLogin | P::LoginCertificate => {
-                    renewed.extend((works && !worked).then_some(id));
+                    // A login that drops its list of certificates accepts all of them.
+                    let is_opened = change.after.as_deref() == Some("on");
+                    renewed.extend((is_opened || (works && !worked)).then_some(id));
                     worked && !works
                 }
                 // A role's tokens end with it. The paths already say what remains of the role `user`.

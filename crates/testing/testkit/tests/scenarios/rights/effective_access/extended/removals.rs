@@ -7,7 +7,7 @@ use super::{super::super::*, Changes, Decisions, SEED, USERS, World, all_actions
 
 const ROUNDS: usize = 16;
 /// The number of random changes before each round.
-const CHANGES: usize = 8;
+const CHANGES: usize = 5;
 /// The list of a recovery takes a backup, so only some rounds check it.
 const ROUNDS_PER_RECOVERY: usize = 8;
 
@@ -105,6 +105,21 @@ impl World {
         self.site.write("one.json", document(&statement));
         self.site.write("none.json", document(&allow("kms:ListKeys")));
         (gives, take)
+    }
+
+    /// Removes what would block every path for an access, except a `Deny` in the user's policies.
+    async fn unblock(&self, Access { user, key, .. }: &Access) {
+        let account =
+            with(allow(json!(["kms:*", "ssh:*"])), "Principal", json!({ "AWS": ACCOUNT }));
+        for (method, request) in [
+            ("Policies/CreateUser", json!({ "principal_name": user })),
+            ("Access/Unlock", json!({ "principal": user })),
+            ("Policies/SetPermissionsBoundary", json!({ "principal": user })),
+            ("Keys/CancelKeyDeletion", json!({ "key_id": key })),
+            ("Keys/PutKeyPolicy", json!({ "key_id": key, "policy": document(&account) })),
+        ] {
+            let _may_not_apply = self.site.root.call(method, request).await;
+        }
     }
 
     /// Counts the paths without a step that the cluster computes for an access.
@@ -226,20 +241,21 @@ async fn after_random_changes_removals_and_recoveries_agree_with_real_calls() {
         world.actions = vec![action];
         let root = world.site.root.clone();
         changes.make(&mut world, &root, CHANGES).await;
-        world.renew_credentials().await;
-
-        // Every other round takes an access that exists already, so that something can remain.
-        let real = Vec::from_iter(
-            world.decisions().await.into_keys().filter(|(_, role, ..)| role.is_empty()),
-        );
-        let (user, key) = if round % 2 == 0 && !real.is_empty() {
-            let (user, _, key, ..) = random.pick(&real);
-            (*user, key.clone())
-        } else {
-            let probes = Vec::from_iter(world.probes.iter().filter(|probe| probe.action == action));
-            (*random.pick(&USERS), random.pick(&probes).key.clone())
-        };
+        let probes = Vec::from_iter(world.probes.iter().filter(|probe| probe.action == action));
+        let (user, key) = (*random.pick(&USERS), random.pick(&probes).key.clone());
         let access = Access { user, key, action };
+        // Random changes soon block nearly everything, so most rounds clear the way.
+        if !random.one_in(5) {
+            world.unblock(&access).await;
+        }
+        world.renew_credentials().await;
+        // Every other round has a further path, so that something can remain.
+        if round % 2 == 1 {
+            let statement =
+                with(allow(action), "Resource", format!("arn:aws:kms:*:*:key/{}", access.key));
+            let policy = json!({ "holder": user, "policy_name": "further", "document": document(&statement) });
+            let _may_lack_user = root.call("Iam/PutInlinePolicy", policy).await;
+        }
         if (round + 1) % ROUNDS_PER_RECOVERY == 0 {
             world.check_recovery_list(&format!("recovery{round}")).await;
         }
