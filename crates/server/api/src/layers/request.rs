@@ -351,7 +351,7 @@ mod tests {
         let transit = format!("{TRANSIT_PATH_PREFIX}Decrypt");
         // These sizes fill the budget exactly.
         for (path, bytes) in
-            [(DECRYPT, 1 << 20), ("/aws.kms/Decrypt", 1 << 17), (&transit, 1 << 17)]
+            [(DECRYPT, 1 << 20), ("/aws.kms/Decrypt", 1 << 17), (&transit, 1 << 19)]
         {
             let call_limits = CallLimits::default();
             let read = |body| {
