@@ -186,6 +186,29 @@ mod long_continuous_backup {
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    async fn a_purge_spares_a_later_deletion_and_takes_an_interrupted_segment() {
+        let site = Site::new(watchful("later-deletion")).await;
+        site.protect("PLACE");
+        let later = site.import_key("");
+        let key = site.withdrawn_key();
+        let segment = site.files(".srl").remove(0);
+        let interrupted = segment.with_extension("srl.a8Xz.tmp");
+        fs::copy(&segment, &interrupted).unwrap();
+        let before = site.files(".sr");
+
+        // The purge first waits ten seconds for the deletion to settle.
+        site.administrator().call("Backup/PurgeBackups", json!({ "key_id": key })).await.unwrap();
+        site.says(&format!("key delete-material {later}"), 0, "");
+        until("the purge fails", async || site.schedule()["purge_problem"] != "").await;
+        site.says("backup schedule show", 0, "deleted after the request");
+        assert!(before.iter().all(|file| file.exists()));
+
+        site.says(&format!("backup purge {key} --yes"), 0, "It is destroyed");
+        assert!(!interrupted.exists());
+        site.cluster.finish().await.unwrap();
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
     async fn a_purge_deletes_nothing_if_the_new_backup_may_have_the_material() {
         let site = Site::new(Cluster::builder("roomy").nodes(1)).await;
         let key = site.import_key("");

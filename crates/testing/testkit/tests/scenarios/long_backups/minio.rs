@@ -87,10 +87,9 @@ async fn backups_go_into_a_bucket_with_object_lock_and_a_self_signed_certificate
         &place.replace("/kms/", "/audit/"),
     )
     .await;
+    destruction_waits_for_old_versions(&cluster, &shell, &client, &place).await;
     damaged_segments_are_named(&cluster, &shell, &client, &place.replace("/kms/", "/continuous/"))
         .await;
-    cluster.node(1).unseal(cluster.init_secrets().threshold_shares()).await.unwrap();
-    destruction_waits_for_old_versions(&cluster, &shell, &client, &place).await;
     cluster.finish().await.unwrap();
 }
 
