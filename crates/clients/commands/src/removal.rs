@@ -1,7 +1,7 @@
 //! Runs the check after a removal of access, and prints its findings (ADR 0125).
 //!
-//! Every command that calls a cluster as a user gets the check without asking for it. A command calls this module
-//! only if it names an end state, or has warnings of its own in its JSON output.
+//! The dispatcher runs the check after every command that it gives a session. A command calls this
+//! module only if it names an end state, or has a JSON result to which the warnings belong.
 
 use std::cell::Cell;
 
