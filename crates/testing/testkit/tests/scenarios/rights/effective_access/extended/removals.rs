@@ -257,7 +257,9 @@ async fn after_random_changes_removals_and_recoveries_agree_with_real_calls() {
             let _may_lack_user = root.call("Iam/PutInlinePolicy", policy).await;
         }
         if (round + 1) % ROUNDS_PER_RECOVERY == 0 {
+            world.actions = all_actions();
             world.check_recovery_list(&format!("recovery{round}")).await;
+            world.actions = vec![action];
         }
         if world.site.command(&format!("user show {user}")).0 {
             world.check_warning(&mut random, &access, &format!("drawn{round}")).await;
