@@ -206,12 +206,12 @@ fn the_former_tags_decide_who_reads_a_record_and_a_denial_does_not_reveal_one() 
     let by_tag = |value: &str| {
         KeyFilter::default().with_tag("tags", "tenant".into(), vec![value.into()]).unwrap()
     };
-    assert_eq!(verdicts(&narrow, &KeyFilter::default()), ["matches", "left out"]);
-    assert_eq!(verdicts(&wide, &KeyFilter::default()), ["left out", "matches"]);
+    assert_eq!(verdicts(&narrow, &KeyFilter::default()), ["matches", "unchecked"]);
+    assert_eq!(verdicts(&wide, &KeyFilter::default()), ["unchecked", "matches"]);
     assert_eq!(verdicts(&root, &by_tag("other")), ["left out", "matches"]);
     // A filter does not tell a caller the tags that it may not read.
     assert_eq!(verdicts(&narrow, &by_tag("acme")), verdicts(&narrow, &by_tag("other")));
-    assert_eq!(verdicts(&narrow, &by_tag("acme")), ["unchecked", "left out"]);
+    assert_eq!(verdicts(&narrow, &by_tag("acme")), ["unchecked", "unchecked"]);
 }
 
 #[test]

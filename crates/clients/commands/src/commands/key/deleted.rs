@@ -233,7 +233,7 @@ pub(super) async fn list(
     list.finish_with(&serde_json::json!({ "unchecked": unchecked }))?;
     ensure!(
         unchecked == 0,
-        "the list may be incomplete: you may not read the tags or aliases of {unchecked} deleted keys"
+        "the list may be incomplete: you may not read {unchecked} deletions, or their tags or aliases"
     );
     Ok(())
 }

@@ -84,9 +84,9 @@ pub fn describe_deleted_key(
 /// The result of checking one record against a filter.
 pub enum DeletedKeyVerdict {
     Matches(DeletedKeyListing),
-    /// The record does not match, does not count, or is not one that the caller may read.
+    /// The record does not match, does not count, or is of a key that the caller could not list.
     LeftOut,
-    /// A condition needs tags or aliases that are hidden from the caller.
+    /// The record is hidden from the caller, or a condition needs tags or aliases that are.
     Unchecked,
 }
 
@@ -95,6 +95,8 @@ pub struct DeletedKeySearch<'a> {
     ctx: &'a DecisionContext<'a>,
     caller: &'a AuthenticatedCaller,
     filter: KeyFilter,
+    /// The keys that the caller may list without giving a filter, if any.
+    listable: Option<KeyFilter>,
     alias_access: AliasAccess,
 }
 
@@ -116,18 +118,29 @@ impl<'a> DeletedKeySearch<'a> {
                 return Ok(Err(Refusal::invalid(field, problem)));
             }
         }
-        Ok(Ok(Self { ctx, caller, filter, alias_access: AliasAccess::of_caller(ctx, caller)? }))
+        let listable = permitted_key_filter(ctx, caller, &KeyFilter::default())?.ok();
+        let alias_access = AliasAccess::of_caller(ctx, caller)?;
+        Ok(Ok(Self { ctx, caller, filter, listable, alias_access }))
     }
 
     pub fn check(&self, id: DeletedKeyId) -> Result<DeletedKeyVerdict, ReadError> {
-        let Self { ctx, caller, filter, alias_access } = self;
+        let Self { ctx, caller, filter, listable, alias_access } = self;
         let Some(view) = DeletedKeyView::read(ctx, id)? else {
             return Ok(DeletedKeyVerdict::LeftOut);
         };
+        if view.check_access(ctx, caller, Operation::DescribeDeletedKey)?.is_err() {
+            // The caller learns that its list is incomplete. The filter plays no part, or the count
+            // would tell what the record holds.
+            let could_list =
+                listable.as_ref().is_some_and(|all| all.matches_tags(&view.labels.tags));
+            return Ok(if could_list {
+                DeletedKeyVerdict::Unchecked
+            } else {
+                DeletedKeyVerdict::LeftOut
+            });
+        }
         let key = &view.record.key;
-        if !filter.matches_state_spec_and_usage(key.state, key.spec, key.usage)
-            || view.check_access(ctx, caller, Operation::DescribeDeletedKey)?.is_err()
-        {
+        if !filter.matches_state_spec_and_usage(key.state, key.spec, key.usage) {
             return Ok(DeletedKeyVerdict::LeftOut);
         }
         let listing = DeletedKeyListing::new(ctx, caller, *alias_access, view)?;
