@@ -28,8 +28,11 @@ pub struct TokenClaims {
     pub nested: ValuesByName,
     /// Names of claims that the holder has, but that the provider left out of the token.
     pub withheld: Vec<String>,
-    /// Names of claims that the token has without a value, such as an empty list of groups.
-    pub empty: Vec<String>,
+    /// Names of claims that are an empty list. Only that says that the holder has no value: a provider
+    /// may send `null` for a scope that was not granted.
+    pub empty_lists: Vec<String>,
+    /// Names of claims that the token has without a value that can be compared, such as an object.
+    empty: Vec<String>,
 }
 
 impl TokenClaims {
@@ -58,9 +61,11 @@ impl TokenClaims {
         }
 
         let mut nested = ValuesByName::new();
+        let mut empty_lists = Vec::new();
         // Skip `_claim_sources`, which can contain access tokens.
         for (name, value) in claims.iter().filter(|(name, _)| *name != "_claim_sources") {
-            add_nested_claims(name, value, &mut nested);
+            add_nested_claims(name, value, &mut nested, &mut empty_lists);
+            empty_lists.extend(is_empty_list(value).then(|| name.clone()));
         }
         let empty_nested =
             nested.iter().filter(|(_, values)| values.is_empty()).map(|(name, _)| name);
@@ -78,7 +83,7 @@ impl TokenClaims {
             withheld.push(Self::GROUPS.to_owned());
         }
         withheld.retain(|name| !flat.contains_key(name));
-        Self { flat, nested, withheld, empty }
+        Self { flat, nested, withheld, empty_lists, empty }
     }
 
     /// Whether the provider has said anything about a claim: a value, that there is none, or that it
@@ -115,21 +120,33 @@ impl TokenClaims {
 }
 
 /// Collects the members of an ID token's object claim under dotted names, such as
-/// `realm_access.roles`.
-fn add_nested_claims(path: &str, value: &Value, nested: &mut ValuesByName) {
+/// `realm_access.roles`. The names of those that are an empty list also go to `empty_lists`.
+fn add_nested_claims(
+    path: &str,
+    value: &Value,
+    nested: &mut ValuesByName,
+    empty_lists: &mut Vec<String>,
+) {
     match value {
-        Value::Array(items) => items.iter().for_each(|item| add_nested_claims(path, item, nested)),
+        Value::Array(items) => {
+            items.iter().for_each(|item| add_nested_claims(path, item, nested, empty_lists));
+        }
         Value::Object(members) => {
             let fitting =
                 members.iter().filter(|(name, _)| path.len() + name.len() < NESTED_NAME_BYTES_MAX);
             for (name, member) in fitting {
                 let path = format!("{path}.{name}");
-                add_nested_claims(&path, member, nested);
+                add_nested_claims(&path, member, nested, empty_lists);
+                empty_lists.extend(is_empty_list(member).then(|| path.clone()));
                 nested.entry(path).or_default().extend(claim_values(member));
             }
         }
         _ => {}
     }
+}
+
+fn is_empty_list(value: &Value) -> bool {
+    value.as_array().is_some_and(Vec::is_empty)
 }
 
 /// Converts nested session tags to flat claims. A malformed tag gets no value, so that it is

@@ -227,7 +227,7 @@ async fn authenticate_web_identity(
     let warning = identity.claims.warning();
     let missing_claim =
         settings.required_claims.iter().find(|it| !identity.claims.mentions(it)).cloned();
-    let TokenClaims { flat: mut claims, nested, withheld, empty } = identity.claims;
+    let TokenClaims { flat: mut claims, nested, withheld, empty_lists, .. } = identity.claims;
     let labels = SessionLabels::from_claims(&claims);
     claims.extend(nested);
     let mut applicant = SignInApplicant {
@@ -236,7 +236,7 @@ async fn authenticate_web_identity(
         subject: identity.subject,
         claims,
         withheld_claims: withheld,
-        empty_claims: empty,
+        empty_claims: empty_lists,
         session,
         labels: SessionLabels::default(),
         address: caller.source_address,

@@ -77,6 +77,16 @@ async fn a_token_cannot_pass_a_deny_by_lacking_its_claim() {
     );
     let (_, xml) = site.aws.sts(&form).await.unwrap();
     assert!(element(&xml, "Code") == "AccessDenied" && xml.contains(&claim), "{xml}");
+    // Only an empty list says that the person is in no group.
+    for groups in [json!(null), json!([null]), json!({}), json!({ "name": "guests" })] {
+        refused(site.assume_by_web("staff", json!({ "groups": groups })).await, DENIED, &null);
+    }
+    let nested = with(everybody.clone(), "Effect", "Deny");
+    let nested = when(nested, "StringEquals", &format!("{PROVIDER}:realm.roles"), "guest");
+    site.create_role("nested", &json!([everybody, nested])).await.unwrap();
+    let with_roles = |roles: Value| json!({ "realm": { "roles": roles } });
+    refused(site.assume_by_web("nested", with_roles(json!(null))).await, DENIED, "realm.roles");
+    site.assume_by_web("nested", with_roles(json!([]))).await.unwrap();
     site.assume_by_web("staff", json!({ "groups": [] })).await.unwrap();
     assert_eq!(list(json!({ "groups": [] })).await["roles"][0]["arn"], arn("role/staff"));
 
