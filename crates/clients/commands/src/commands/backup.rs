@@ -77,7 +77,7 @@ pub(crate) async fn run(
         }
         BackupCommand::AcknowledgeFork => schedule::acknowledge_fork(&session).await?,
         BackupCommand::AcknowledgeLoss => schedule::acknowledge_loss(&session).await?,
-        BackupCommand::Purge(args) => return purge::run(&args, &session).await,
+        BackupCommand::Purge(args) => return purge::run(args, &session).await,
         BackupCommand::List(args) => return list(&args, environment, session.output).await,
         BackupCommand::Restore(args) => {
             restore::restore_cluster(&args, &session, environment).await?

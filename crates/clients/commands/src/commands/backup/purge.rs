@@ -52,7 +52,9 @@ struct PurgeView<'a> {
 }
 
 /// Runs `strongroom backup purge`, and returns the exit code.
-pub(super) async fn run(args: &PurgeArgs, session: &CommandSession) -> anyhow::Result<u8> {
+pub(super) async fn run(mut args: PurgeArgs, session: &CommandSession) -> anyhow::Result<u8> {
+    crate::workflows::resolve_alias(session, &mut args.key_id, true).await?;
+    let args = &args;
     let output = session.output;
     let mut state = preview(args, session).await?;
     let mut deleted_backups = 0;

@@ -29,12 +29,17 @@ pub fn preview_purge(
 ) -> anyhow::Result<(PurgeBackups, v1::PurgeBackupsResponse)> {
     // Read this first: a deletion that the listing misses then makes the purge fail.
     let last_deletion = last_material_deletion(core)?;
-    let mut other_keys =
-        BTreeSet::from_iter(waiting_deletions(core)?.iter().map(|other| other.id.key));
-    other_keys.remove(&key);
+    let queued = waiting_deletions(core)?;
 
     let secrets = core.lifecycle.secrets().context("the node is sealed")?;
     internal_transactions::decide_on(core, &secrets, |ctx| {
+        // The queue still lists material that has come back, and a purge does not give that up.
+        let mut other_keys = BTreeSet::new();
+        for other in queued.iter().filter(|other| other.id.key != key) {
+            if model::find_deleted_key(ctx, other.id)?.is_some() {
+                other_keys.insert(other.id.key);
+            }
+        }
         let runs = model::scheduled_backups(ctx)?.map(|scheduled| scheduled.runs);
         let runs = runs.unwrap_or_default();
         let oldest_ms = oldest_restore_point_ms(&runs);
@@ -42,10 +47,12 @@ pub fn preview_purge(
         let mut waiting = records.iter().filter(|record| record.destruction.is_none());
         let is_waiting = waiting.clone().next().is_some();
         let hold = waiting.find_map(|record| runs.destruction.hold_on(record.progress));
+        // People ask for the certificate next, and that needs the proof of the destruction.
+        let is_unfinished = is_waiting || records.iter().any(|record| record.awaits_proof);
         let listed = other_keys.iter().take(PURGE_LISTED_KEYS_MAX);
         let response = v1::PurgeBackupsResponse {
-            waiting: is_waiting,
-            destroyed: !is_waiting && !records.is_empty(),
+            waiting: is_unfinished,
+            destroyed: !is_unfinished && !records.is_empty(),
             oldest_ms: oldest_ms.unwrap_or(0),
             other_key_ids: listed.map(ToString::to_string).collect(),
             other_key_count: other_keys.len() as u64,

@@ -203,7 +203,13 @@ mod long_continuous_backup {
         site.says("backup schedule show", 0, "deleted after the request");
         assert!(before.iter().all(|file| file.exists()));
 
-        site.says(&format!("backup purge {key} --yes"), 0, "It is destroyed");
+        // Material that has come back is not given up.
+        site.import(&later, 0xa7, "");
+        site.says(&format!("alias create tenant {key}"), 0, "");
+        assert!(!site.says("backup purge tenant --yes", 0, "It is destroyed").contains(&later));
+        let material = site.deletion(&key)["key_material_id"].take();
+        let material = material.as_str().unwrap();
+        site.says(&format!("key destruction-certificate {key} --material-id {material}"), 0, "");
         assert!(!interrupted.exists());
         site.cluster.finish().await.unwrap();
     }
