@@ -20,6 +20,7 @@ const OPEN: &[&str] = &[
     "Iam/CheckRemovals",
     "Iam/ListAssumableRoles",
     "Iam/ListEffectiveAccess",
+    "Keys/ListDeletedKeys",
     "Policies/CompleteChange",
     "Policies/RequestPlan",
     "Seal/SealStatus",
@@ -89,7 +90,13 @@ async fn every_method_is_denied_for_what_another_team_has() {
 async fn a_shared_key_opens_only_the_methods_of_its_operations() {
     try_every_method(
         "Encrypt,DescribeKey",
-        &["Crypto/Encrypt", "Crypto/EncryptBatch", "Keys/DescribeKey"],
+        &[
+            "Crypto/Encrypt",
+            "Crypto/EncryptBatch",
+            "Keys/DescribeKey",
+            "Keys/DescribeDeletedKey",
+            "Keys/GetDestructionCertificate",
+        ],
     )
     .await;
 }
@@ -127,7 +134,9 @@ async fn try_every_method(shared_operations: &str, shared_methods: &[&str]) {
             };
             let said = format!("{:?}", answer.map_err(Refused::from));
             if shared_methods.contains(&name.as_str()) {
-                assert!(!is_denied && said.starts_with("Ok"), "{name}: {said}");
+                // The shared key exists, so it has no certificate of destruction.
+                let is_served = said.starts_with("Ok") || said.contains("NO_CERTIFICATE");
+                assert!(!is_denied && is_served, "{name}: {said}");
             } else if is_denied {
                 denied += 1;
             } else if !OPEN.contains(&name.as_str())
