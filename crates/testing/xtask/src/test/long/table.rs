@@ -233,7 +233,7 @@ pub(crate) const ALL: &[LongTest] = &[
     },
     LongTest {
         name: "inventory",
-        minutes: 8,
+        minutes: 15,
         affected_by: &[
             "core/model/src/keys/search",
             "server/api/src/services/keys/list",
