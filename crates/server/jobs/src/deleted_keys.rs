@@ -67,6 +67,7 @@ pub fn records_of_key(
 pub async fn run(core: Arc<NodeCore>) {
     let mut next_pass = UnixMillis(0);
     loop {
+        // Work also becomes due as time passes, which no change of the state announces.
         tokio::time::sleep(POLL_INTERVAL).await;
         if secrets_if_leading(&core).is_none() {
             continue;

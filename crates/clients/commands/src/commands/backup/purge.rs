@@ -119,6 +119,7 @@ async fn wait_for_purge(
     requested: &BackupPurge,
 ) -> anyhow::Result<BackupPurge> {
     loop {
+        // The leader purges in the background, and no call waits for the result.
         tokio::time::sleep(POLL_INTERVAL).await;
         let latest = preview(args, session).await.context(
             "the purge is requested, but its result is not known: see `strongroom backup schedule show`",
@@ -144,6 +145,7 @@ async fn wait_for_end(
         if !state.waiting || !state.obstacle.is_empty() || Instant::now() >= deadline {
             return Ok(state);
         }
+        // No call waits for a destruction, so the command polls.
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
