@@ -1,4 +1,4 @@
-# Three nodes, two fronts and their monitoring on one machine. Start it with ./up (docs/containers.md).
+# Three nodes, two fronts and their monitoring on one machine. Start it with ./up (docs/deployment/containers.md).
 name: strongroom
 
 x-strongroom: &strongroom

@@ -159,7 +159,7 @@ tests:
             exp_annotations:
               summary: "Prometheus cannot read the metrics of a"
               description: "The node is down, or its monitor listener cannot be reached. After a restart, the node is sealed until holders enter shares."
-              runbook_url: "docs/runbook.md#strongroomnodedown"
+              runbook_url: "docs/operations/runbook.md#strongroomnodedown"
 
   - name: StrongroomClusterDown
     interval: 1m
@@ -176,7 +176,7 @@ tests:
             exp_annotations:
               summary: "Prometheus reaches no node of strongroom"
               description: "No key can be used, or the monitoring is broken. Run `strongroom status`."
-              runbook_url: "docs/runbook.md#strongroomclusterdown"
+              runbook_url: "docs/operations/runbook.md#strongroomclusterdown"
       - eval_time: 30m
         alertname: StrongroomClusterDown
         exp_alerts:
@@ -184,7 +184,7 @@ tests:
             exp_annotations:
               summary: "Prometheus reaches no node of strongroom"
               description: "No key can be used, or the monitoring is broken. Run `strongroom status`."
-              runbook_url: "docs/runbook.md#strongroomclusterdown"
+              runbook_url: "docs/operations/runbook.md#strongroomclusterdown"
 
   - name: StrongroomNodeSealed
     interval: 15s
@@ -198,7 +198,7 @@ tests:
             exp_annotations:
               summary: "a is not unsealed"
               description: "The node replicates and votes, but refuses key operations until a threshold of holders has entered shares."
-              runbook_url: "docs/runbook.md#strongroomnodesealed"
+              runbook_url: "docs/operations/runbook.md#strongroomnodesealed"
 
   - name: StrongroomNoNodeUnsealed
     interval: 15s
@@ -213,7 +213,7 @@ tests:
             exp_annotations:
               summary: "no node of strongroom is unsealed"
               description: "No key can be used. A threshold of holders must enter shares on every node."
-              runbook_url: "docs/runbook.md#strongroomnonodeunsealed"
+              runbook_url: "docs/operations/runbook.md#strongroomnonodeunsealed"
 
   - name: StrongroomNoLeader
     interval: 15s
@@ -227,7 +227,7 @@ tests:
             exp_annotations:
               summary: "strongroom has no leader"
               description: "A majority of the members cannot be reached, or cannot agree on a leader. Until there is a leader, no key can be used and nothing can be changed."
-              runbook_url: "docs/runbook.md#strongroomnoleader"
+              runbook_url: "docs/operations/runbook.md#strongroomnoleader"
 
   - name: StrongroomNoQuorum
     interval: 15s
@@ -242,7 +242,7 @@ tests:
             exp_annotations:
               summary: "a has no contact with a quorum"
               description: "Calls fail with NO_QUORUM, and changes in progress with OUTCOME_UNKNOWN. If only one node reports this, check its network. If several do, members are down."
-              runbook_url: "docs/runbook.md#strongroomnoquorum"
+              runbook_url: "docs/operations/runbook.md#strongroomnoquorum"
 
   - name: StrongroomUsesRefused
     interval: 15s
@@ -257,7 +257,7 @@ tests:
             exp_annotations:
               summary: "all nodes of strongroom refuse uses of keys"
               description: "Nodes are unsealed, but refuse every use of a key. `strongroom status` shows the reason. If their disks are nearly full, you can still revoke and disable."
-              runbook_url: "docs/runbook.md#strongroomusesrefused"
+              runbook_url: "docs/operations/runbook.md#strongroomusesrefused"
 
   - name: StrongroomElections
     interval: 15s
@@ -271,7 +271,7 @@ tests:
             exp_annotations:
               summary: "a saw 40 elections in ten minutes"
               description: "Disks or links are too slow for raft.election_min_ms, or a node repeatedly becomes unreachable."
-              runbook_url: "docs/runbook.md#strongroomelections"
+              runbook_url: "docs/operations/runbook.md#strongroomelections"
 
   - name: StrongroomFollowerLag
     interval: 15s
@@ -285,7 +285,7 @@ tests:
             exp_annotations:
               summary: "member 3 is 1.2k entries behind the leader, a"
               description: "The member cannot keep up. Check its disk and its network link. Until it has caught up, the cluster tolerates one failure less."
-              runbook_url: "docs/runbook.md#strongroomfollowerlag"
+              runbook_url: "docs/operations/runbook.md#strongroomfollowerlag"
 
   - name: StrongroomFollowerSilent
     interval: 15s
@@ -299,7 +299,7 @@ tests:
             exp_annotations:
               summary: "member 3 does not answer the leader, a"
               description: "The member is down, or cut off from the leader. The cluster tolerates one failure less."
-              runbook_url: "docs/runbook.md#strongroomfollowersilent"
+              runbook_url: "docs/operations/runbook.md#strongroomfollowersilent"
 
   - name: StrongroomRestarts
     interval: 15s
@@ -313,7 +313,7 @@ tests:
             exp_annotations:
               summary: "a restarted 3 times in an hour"
               description: "The last line of the node's log has the reason. Exit code 70: a write or sync failed, or the disk hangs. 71: the state differs from the majority's. 72: a part of the server stopped."
-              runbook_url: "docs/runbook.md#strongroomrestarts"
+              runbook_url: "docs/operations/runbook.md#strongroomrestarts"
 
   - name: StrongroomVersionsDiffer
     interval: 15s
@@ -328,7 +328,7 @@ tests:
             exp_annotations:
               summary: "nodes of strongroom run different versions"
               description: "An upgrade was started, but not finished."
-              runbook_url: "docs/runbook.md#strongroomversionsdiffer"
+              runbook_url: "docs/operations/runbook.md#strongroomversionsdiffer"
 
   - name: StrongroomAuditStalls
     interval: 15s
@@ -342,7 +342,7 @@ tests:
             exp_annotations:
               summary: "attempts on a have waited 6s for their audit records"
               description: "No quorum commits the node's batches. Check the leader, and the disks of the members."
-              runbook_url: "docs/runbook.md#strongroomauditstalls"
+              runbook_url: "docs/operations/runbook.md#strongroomauditstalls"
 
   - name: StrongroomAuditSilent
     interval: 15s
@@ -357,7 +357,7 @@ tests:
             exp_annotations:
               summary: "strongroom answers uses of keys, but its audit log does not grow"
               description: "The server never does this. Seal the cluster, and find out which program answers in its place."
-              runbook_url: "docs/runbook.md#strongroomauditsilent"
+              runbook_url: "docs/operations/runbook.md#strongroomauditsilent"
 
   - name: StrongroomDiskReserveNear
     interval: 15s
@@ -372,7 +372,7 @@ tests:
             exp_annotations:
               summary: "a has 1024MiB free on its data disk"
               description: "With less free space than its reserve, the node refuses uses of keys. Limit the audit log (`strongroom audit retention`), or enlarge the disk."
-              runbook_url: "docs/runbook.md#strongroomdiskreservenear"
+              runbook_url: "docs/operations/runbook.md#strongroomdiskreservenear"
 
   - name: StrongroomDiskFilling
     interval: 15s
@@ -387,7 +387,7 @@ tests:
             exp_annotations:
               summary: "the free space on the data disk of a will fall below its reserve within three days"
               description: "This assumes that the disk keeps filling at the current rate. Limit the audit log (`strongroom audit retention`), or enlarge the disk."
-              runbook_url: "docs/runbook.md#strongroomdiskfilling"
+              runbook_url: "docs/operations/runbook.md#strongroomdiskfilling"
 
   - name: StrongroomDiskReserve
     interval: 15s
@@ -401,7 +401,7 @@ tests:
             exp_annotations:
               summary: "a has less free space on its data disk than its reserve"
               description: "The node refuses uses of keys and creations (DISK_RESERVE). You can still revoke and seal. Free space immediately."
-              runbook_url: "docs/runbook.md#strongroomdiskreserve"
+              runbook_url: "docs/operations/runbook.md#strongroomdiskreserve"
 
   - name: StrongroomLogSyncSlow
     interval: 15s
@@ -417,7 +417,7 @@ tests:
             exp_annotations:
               summary: "1 % of the syncs of the Raft log of a take longer than 95ms"
               description: "Every commit waits for such a sync on a majority of the members. Put the data directory on a disk of its own."
-              runbook_url: "docs/runbook.md#strongroomlogsyncslow"
+              runbook_url: "docs/operations/runbook.md#strongroomlogsyncslow"
 
   - name: StrongroomLogSyncHangs
     interval: 15s
@@ -431,7 +431,7 @@ tests:
             exp_annotations:
               summary: "a write to the Raft log of a has waited 1.5s for the disk"
               description: "A leader hands leadership over after raft.flush_lag_max_ms, and ends with exit code 70 after twice that time."
-              runbook_url: "docs/runbook.md#strongroomlogsynchangs"
+              runbook_url: "docs/operations/runbook.md#strongroomlogsynchangs"
 
   - name: StrongroomScheduleLate
     interval: 15s
@@ -446,7 +446,7 @@ tests:
             exp_annotations:
               summary: "a reports that a scheduled task has been due for 1h 50m 0s"
               description: "An unsealed leader does these tasks, such as rotating and deleting keys. A deletion also waits until the clocks of a majority of the members are past its date. The leader's log has the reason for the delay."
-              runbook_url: "docs/runbook.md#strongroomschedulelate"
+              runbook_url: "docs/operations/runbook.md#strongroomschedulelate"
 
   - name: StrongroomBackupLate
     interval: 15s
@@ -465,7 +465,7 @@ tests:
             exp_annotations:
               summary: "a scheduled backup of strongroom has been due for 2h 50m 0s"
               description: "`strongroom backup schedule show` has the reason. After a restore, the schedule rests until you set it again."
-              runbook_url: "docs/runbook.md#strongroombackuplate"
+              runbook_url: "docs/operations/runbook.md#strongroombackuplate"
 
   - name: StrongroomKeysInNoBackup
     interval: 15s
@@ -487,7 +487,7 @@ tests:
             exp_annotations:
               summary: "3 key versions of strongroom are in no backup, the oldest for more than an hour"
               description: "Data under them is lost with the nodes. See `strongroom backup schedule show`."
-              runbook_url: "docs/runbook.md#strongroomkeysinnobackup"
+              runbook_url: "docs/operations/runbook.md#strongroomkeysinnobackup"
 
   - name: StrongroomFeedLags
     interval: 15s
@@ -503,7 +503,7 @@ tests:
             exp_annotations:
               summary: "audit events of strongroom have waited for a feed for 20m 0s"
               description: "`strongroom audit feed list` has the reason. Without an archive, the nodes keep these events beyond their retention."
-              runbook_url: "docs/runbook.md#strongroomfeedlags"
+              runbook_url: "docs/operations/runbook.md#strongroomfeedlags"
 
   - name: StrongroomAuditLogChanged
     interval: 15s
@@ -517,7 +517,7 @@ tests:
             exp_annotations:
               summary: "the audit log does not continue what w has seen"
               description: "The cluster was rolled back or restored, or it is another one. Disabled keys and revoked tokens may work again."
-              runbook_url: "docs/runbook.md#strongroomauditlogchanged"
+              runbook_url: "docs/operations/runbook.md#strongroomauditlogchanged"
 
   - name: StrongroomBackupForked
     interval: 15s
@@ -533,7 +533,7 @@ tests:
             exp_annotations:
               summary: "The backups of strongroom have forked"
               description: "Its disks were rolled back, or a copy of them has run. The cluster may lack keys and revocations."
-              runbook_url: "docs/runbook.md#strongroombackupforked"
+              runbook_url: "docs/operations/runbook.md#strongroombackupforked"
 
   - name: StrongroomUnsealerFails
     interval: 15s
@@ -548,7 +548,7 @@ tests:
             exp_annotations:
               summary: "a cannot use the unsealer hsm"
               description: "Its next restart may need shares. `strongroom unsealer test` has the reason."
-              runbook_url: "docs/runbook.md#strongroomunsealerfails"
+              runbook_url: "docs/operations/runbook.md#strongroomunsealerfails"
 
   - name: StrongroomWarning
     interval: 15s
@@ -564,12 +564,12 @@ tests:
             exp_annotations:
               summary: "a warns of erasure"
               description: "A background job fails, or something expires. `strongroom status`, or /status of a gateway, says what to do."
-              runbook_url: "docs/runbook.md#strongroomwarning"
+              runbook_url: "docs/operations/runbook.md#strongroomwarning"
           - exp_labels: { instance: "b", job: "gateway", kind: "disk_full", severity: "warning" }
             exp_annotations:
               summary: "b warns of disk_full"
               description: "A background job fails, or something expires. `strongroom status`, or /status of a gateway, says what to do."
-              runbook_url: "docs/runbook.md#strongroomwarning"
+              runbook_url: "docs/operations/runbook.md#strongroomwarning"
 
   - name: StrongroomStateUnverified
     interval: 15s
@@ -583,7 +583,7 @@ tests:
             exp_annotations:
               summary: "a has not compared its state with that of a majority"
               description: "The node cannot serve before it has. Either no majority agrees with it, or it cannot reach one. A sealed node compares its state when it is unsealed."
-              runbook_url: "docs/runbook.md#strongroomstateunverified"
+              runbook_url: "docs/operations/runbook.md#strongroomstateunverified"
 
   - name: StrongroomCertificateEnds
     interval: 15s
@@ -597,7 +597,7 @@ tests:
             exp_annotations:
               summary: "the certificate of a expires in 10d 0h 0m 0s"
               description: "Replace the certificate files; the node reloads them within seconds. When the certificate expires, the node's connections end, and it is not ready."
-              runbook_url: "docs/runbook.md#strongroomcertificateends"
+              runbook_url: "docs/operations/runbook.md#strongroomcertificateends"
 
   - name: StrongroomCertificateEndsSoon
     interval: 15s
@@ -612,12 +612,12 @@ tests:
             exp_annotations:
               summary: "the certificate of a expires in 1d 0h 0m 0s"
               description: "Replace the certificate files; the node reloads them within seconds. When the certificate expires, the node's connections end, and it is not ready."
-              runbook_url: "docs/runbook.md#strongroomcertificateendssoon"
+              runbook_url: "docs/operations/runbook.md#strongroomcertificateendssoon"
           - exp_labels: { instance: "b", job: "strongroom", severity: "critical" }
             exp_annotations:
               summary: "the certificate of b has expired"
               description: "Replace the certificate files; the node reloads them within seconds. When the certificate expires, the node's connections end, and it is not ready."
-              runbook_url: "docs/runbook.md#strongroomcertificateendssoon"
+              runbook_url: "docs/operations/runbook.md#strongroomcertificateendssoon"
 
   - name: StrongroomCertificateRefused
     interval: 15s
@@ -631,7 +631,7 @@ tests:
             exp_annotations:
               summary: "a refused its new certificate files"
               description: "The files are incomplete, do not belong together, or name another identity. The node's log has the reason."
-              runbook_url: "docs/runbook.md#strongroomcertificaterefused"
+              runbook_url: "docs/operations/runbook.md#strongroomcertificaterefused"
 
   - name: StrongroomClockOffset
     interval: 15s
@@ -645,7 +645,7 @@ tests:
             exp_annotations:
               summary: "the clock of a differs from the median's by 1m 30s"
               description: "Clocks decide only when tokens, certificates and imported material expire, and when keys are deleted and rotated. Check the node's time synchronisation."
-              runbook_url: "docs/runbook.md#strongroomclockoffset"
+              runbook_url: "docs/operations/runbook.md#strongroomclockoffset"
 
   - name: StrongroomClusterTimeAhead
     interval: 15s
@@ -658,8 +658,8 @@ tests:
           - exp_labels: { job: "strongroom", severity: "warning" }
             exp_annotations:
               summary: "cluster time of strongroom is 90d 0h 0m 0s ahead of its members' clocks"
-              description: "The clocks of a majority of the members were ahead earlier, or are behind now. Existing tokens may expire early, and keys are deleted late. See 'A clock that was ahead' in docs/failures.md."
-              runbook_url: "docs/runbook.md#strongroomclustertimeahead"
+              description: "The clocks of a majority of the members were ahead earlier, or are behind now. Existing tokens may expire early, and keys are deleted late. See 'A clock that was ahead' in docs/operations/failures.md."
+              runbook_url: "docs/operations/runbook.md#strongroomclustertimeahead"
 
   - name: StrongroomRefusals
     interval: 15s
@@ -674,7 +674,7 @@ tests:
             exp_annotations:
               summary: "strongroom refuses 10% of its calls"
               description: "strongroom_calls_total counts them by code. The audit log shows who made them."
-              runbook_url: "docs/runbook.md#strongroomrefusals"
+              runbook_url: "docs/operations/runbook.md#strongroomrefusals"
 
   - name: StrongroomUnauthenticated
     interval: 15s
@@ -688,7 +688,7 @@ tests:
             exp_annotations:
               summary: "strongroom gets 2 calls a second without a valid token"
               description: "A caller still uses an expired or revoked token, or someone is trying to get access."
-              runbook_url: "docs/runbook.md#strongroomunauthenticated"
+              runbook_url: "docs/operations/runbook.md#strongroomunauthenticated"
 
   - name: StrongroomShareRefused
     interval: 15s
@@ -702,7 +702,7 @@ tests:
             exp_annotations:
               summary: "strongroom refused shares: SHARE_MISTYPED"
               description: "Holders enter shares only to unseal a node. If nobody is unsealing one, find out who tried. The audit log has each refused share."
-              runbook_url: "docs/runbook.md#strongroomsharerefused"
+              runbook_url: "docs/operations/runbook.md#strongroomsharerefused"
 
   - name: StrongroomFaults
     interval: 15s
@@ -716,7 +716,7 @@ tests:
             exp_annotations:
               summary: "Decrypt failed on a because of an internal error (INTERNAL)"
               description: "The node's log has the details."
-              runbook_url: "docs/runbook.md#strongroomfaults"
+              runbook_url: "docs/operations/runbook.md#strongroomfaults"
 
   - name: StrongroomBoundHit
     interval: 15s
@@ -729,8 +729,8 @@ tests:
           - exp_labels: { bound: "calls", instance: "a", job: "strongroom", severity: "warning" }
             exp_annotations:
               summary: "a has reached its bound 'calls'"
-              description: "The node refuses or delays everything above this bound. It has more to do than it can, or someone is flooding it. docs/metrics.md explains each bound."
-              runbook_url: "docs/runbook.md#strongroomboundhit"
+              description: "The node refuses or delays everything above this bound. It has more to do than it can, or someone is flooding it. docs/reference/metrics.md explains each bound."
+              runbook_url: "docs/operations/runbook.md#strongroomboundhit"
 
   - name: StrongroomSecretsNotLocked
     interval: 15s
@@ -744,7 +744,7 @@ tests:
             exp_annotations:
               summary: "secrets of a may be written to swap"
               description: "The system refused to lock the node's memory. Raise LimitMEMLOCK, switch off swap, and restart the node."
-              runbook_url: "docs/runbook.md#strongroomsecretsnotlocked"
+              runbook_url: "docs/operations/runbook.md#strongroomsecretsnotlocked"
 
   - name: StrongroomFrontNotReady
     interval: 15s
@@ -760,7 +760,7 @@ tests:
             exp_annotations:
               summary: "the front f serves nobody"
               description: "It is down, or reaches no node that serves."
-              runbook_url: "docs/runbook.md#strongroomfrontnotready"
+              runbook_url: "docs/operations/runbook.md#strongroomfrontnotready"
 
   - name: an alert keeps its namespace, and a healthy cluster in another one does not hide it
     interval: 15s

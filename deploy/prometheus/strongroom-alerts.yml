@@ -1,5 +1,5 @@
-# Example alerts for Prometheus. What the metrics mean: docs/metrics.md. What to do:
-# docs/runbook.md. Check after a change, with the tests beside this file:
+# Example alerts for Prometheus. What the metrics mean: docs/reference/metrics.md. What to do:
+# docs/operations/runbook.md. Check after a change, with the tests beside this file:
 #
 #   promtool check rules strongroom-alerts.yml
 #   promtool test rules strongroom-alerts.test.yml
@@ -20,7 +20,7 @@ groups:
         annotations:
           summary: "Prometheus cannot read the metrics of {{ $labels.instance }}"
           description: "The node is down, or its monitor listener cannot be reached. After a restart, the node is sealed until holders enter shares."
-          runbook_url: "docs/runbook.md#strongroomnodedown"
+          runbook_url: "docs/operations/runbook.md#strongroomnodedown"
 
       - alert: StrongroomClusterDown
         # Every other critical alert needs a node that reports. This one also fires if the targets are gone.
@@ -30,7 +30,7 @@ groups:
         annotations:
           summary: "Prometheus reaches no node of {{ $labels.job }}"
           description: "No key can be used, or the monitoring is broken. Run `strongroom status`."
-          runbook_url: "docs/runbook.md#strongroomclusterdown"
+          runbook_url: "docs/operations/runbook.md#strongroomclusterdown"
 
       - alert: StrongroomNodeSealed
         # Longer than your holders of shares need after a restart.
@@ -40,7 +40,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is not unsealed"
           description: "The node replicates and votes, but refuses key operations until a threshold of holders has entered shares."
-          runbook_url: "docs/runbook.md#strongroomnodesealed"
+          runbook_url: "docs/operations/runbook.md#strongroomnodesealed"
 
       - alert: StrongroomNoNodeUnsealed
         expr: sum by (namespace, job) (strongroom_seal_state{state="unsealed"}) == 0
@@ -49,7 +49,7 @@ groups:
         annotations:
           summary: "no node of {{ $labels.job }} is unsealed"
           description: "No key can be used. A threshold of holders must enter shares on every node."
-          runbook_url: "docs/runbook.md#strongroomnonodeunsealed"
+          runbook_url: "docs/operations/runbook.md#strongroomnonodeunsealed"
 
       - alert: StrongroomNoLeader
         expr: sum by (namespace, job) (strongroom_raft_role{role="leader"}) == 0
@@ -58,7 +58,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has no leader"
           description: "A majority of the members cannot be reached, or cannot agree on a leader. Until there is a leader, no key can be used and nothing can be changed."
-          runbook_url: "docs/runbook.md#strongroomnoleader"
+          runbook_url: "docs/operations/runbook.md#strongroomnoleader"
 
       - alert: StrongroomNoQuorum
         # A leader that hears from no quorum, or an unsealed node that is not ready for another
@@ -74,7 +74,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no contact with a quorum"
           description: "Calls fail with NO_QUORUM, and changes in progress with OUTCOME_UNKNOWN. If only one node reports this, check its network. If several do, members are down."
-          runbook_url: "docs/runbook.md#strongroomnoquorum"
+          runbook_url: "docs/operations/runbook.md#strongroomnoquorum"
 
       - alert: StrongroomUsesRefused
         expr: >-
@@ -86,7 +86,7 @@ groups:
         annotations:
           summary: "all nodes of {{ $labels.job }} refuse uses of keys"
           description: "Nodes are unsealed, but refuse every use of a key. `strongroom status` shows the reason. If their disks are nearly full, you can still revoke and disable."
-          runbook_url: "docs/runbook.md#strongroomusesrefused"
+          runbook_url: "docs/operations/runbook.md#strongroomusesrefused"
 
       - alert: StrongroomElections
         expr: increase(strongroom_raft_term_changes_total[10m]) > 3
@@ -94,7 +94,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} saw {{ printf `%.0f` $value }} elections in ten minutes"
           description: "Disks or links are too slow for raft.election_min_ms, or a node repeatedly becomes unreachable."
-          runbook_url: "docs/runbook.md#strongroomelections"
+          runbook_url: "docs/operations/runbook.md#strongroomelections"
 
       - alert: StrongroomFollowerLag
         # raft.keep_after_snapshot: a member that is further behind needs a snapshot.
@@ -104,7 +104,7 @@ groups:
         annotations:
           summary: "member {{ $labels.node_id }} is {{ $value | humanize }} entries behind the leader, {{ $labels.instance }}"
           description: "The member cannot keep up. Check its disk and its network link. Until it has caught up, the cluster tolerates one failure less."
-          runbook_url: "docs/runbook.md#strongroomfollowerlag"
+          runbook_url: "docs/operations/runbook.md#strongroomfollowerlag"
 
       - alert: StrongroomFollowerSilent
         # Below 0: the member has not answered this leader yet.
@@ -114,7 +114,7 @@ groups:
         annotations:
           summary: "member {{ $labels.node_id }} does not answer the leader, {{ $labels.instance }}"
           description: "The member is down, or cut off from the leader. The cluster tolerates one failure less."
-          runbook_url: "docs/runbook.md#strongroomfollowersilent"
+          runbook_url: "docs/operations/runbook.md#strongroomfollowersilent"
 
       - alert: StrongroomRestarts
         expr: changes(process_start_time_seconds{job="strongroom"}[1h]) > 2
@@ -122,7 +122,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} restarted {{ $value }} times in an hour"
           description: "The last line of the node's log has the reason. Exit code 70: a write or sync failed, or the disk hangs. 71: the state differs from the majority's. 72: a part of the server stopped."
-          runbook_url: "docs/runbook.md#strongroomrestarts"
+          runbook_url: "docs/operations/runbook.md#strongroomrestarts"
 
       - alert: StrongroomVersionsDiffer
         expr: count by (namespace, job) (count by (namespace, job, version) (strongroom_build_info)) > 1
@@ -131,7 +131,7 @@ groups:
         annotations:
           summary: "nodes of {{ $labels.job }} run different versions"
           description: "An upgrade was started, but not finished."
-          runbook_url: "docs/runbook.md#strongroomversionsdiffer"
+          runbook_url: "docs/operations/runbook.md#strongroomversionsdiffer"
 
       - alert: StrongroomFrontNotReady
         expr: up{job="strongroom-front"} == 0 or strongroom_front_ready == 0
@@ -140,7 +140,7 @@ groups:
         annotations:
           summary: "the front {{ $labels.instance }} serves nobody"
           description: "It is down, or reaches no node that serves."
-          runbook_url: "docs/runbook.md#strongroomfrontnotready"
+          runbook_url: "docs/operations/runbook.md#strongroomfrontnotready"
 
   - name: strongroom-audit
     rules:
@@ -152,7 +152,7 @@ groups:
         annotations:
           summary: "attempts on {{ $labels.instance }} have waited {{ $value | humanizeDuration }} for their audit records"
           description: "No quorum commits the node's batches. Check the leader, and the disks of the members."
-          runbook_url: "docs/runbook.md#strongroomauditstalls"
+          runbook_url: "docs/operations/runbook.md#strongroomauditstalls"
 
       - alert: StrongroomAuditSilent
         # Impossible unless the server is broken or replaced: each released use has a record.
@@ -165,7 +165,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} answers uses of keys, but its audit log does not grow"
           description: "The server never does this. Seal the cluster, and find out which program answers in its place."
-          runbook_url: "docs/runbook.md#strongroomauditsilent"
+          runbook_url: "docs/operations/runbook.md#strongroomauditsilent"
 
   - name: strongroom-storage
     rules:
@@ -176,7 +176,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B free on its data disk"
           description: "With less free space than its reserve, the node refuses uses of keys. Limit the audit log (`strongroom audit retention`), or enlarge the disk."
-          runbook_url: "docs/runbook.md#strongroomdiskreservenear"
+          runbook_url: "docs/operations/runbook.md#strongroomdiskreservenear"
 
       - alert: StrongroomDiskFilling
         expr: >-
@@ -186,7 +186,7 @@ groups:
         annotations:
           summary: "the free space on the data disk of {{ $labels.instance }} will fall below its reserve within three days"
           description: "This assumes that the disk keeps filling at the current rate. Limit the audit log (`strongroom audit retention`), or enlarge the disk."
-          runbook_url: "docs/runbook.md#strongroomdiskfilling"
+          runbook_url: "docs/operations/runbook.md#strongroomdiskfilling"
 
       - alert: StrongroomDiskReserve
         expr: strongroom_disk_low == 1
@@ -194,7 +194,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has less free space on its data disk than its reserve"
           description: "The node refuses uses of keys and creations (DISK_RESERVE). You can still revoke and seal. Free space immediately."
-          runbook_url: "docs/runbook.md#strongroomdiskreserve"
+          runbook_url: "docs/operations/runbook.md#strongroomdiskreserve"
 
       - alert: StrongroomLogSyncSlow
         # A tenth of raft.election_min_ms.
@@ -205,7 +205,7 @@ groups:
         annotations:
           summary: "1 % of the syncs of the Raft log of {{ $labels.instance }} take longer than {{ $value | humanizeDuration }}"
           description: "Every commit waits for such a sync on a majority of the members. Put the data directory on a disk of its own."
-          runbook_url: "docs/runbook.md#strongroomlogsyncslow"
+          runbook_url: "docs/operations/runbook.md#strongroomlogsyncslow"
 
       - alert: StrongroomLogSyncHangs
         expr: strongroom_raft_log_unsynced_age_seconds > 1
@@ -213,7 +213,7 @@ groups:
         annotations:
           summary: "a write to the Raft log of {{ $labels.instance }} has waited {{ $value | humanizeDuration }} for the disk"
           description: "A leader hands leadership over after raft.flush_lag_max_ms, and ends with exit code 70 after twice that time."
-          runbook_url: "docs/runbook.md#strongroomlogsynchangs"
+          runbook_url: "docs/operations/runbook.md#strongroomlogsynchangs"
 
       - alert: StrongroomScheduleLate
         # The value is the part before `and`, a duration. 0 means that nothing is scheduled.
@@ -223,7 +223,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reports that a scheduled task has been due for {{ $value | humanizeDuration }}"
           description: "An unsealed leader does these tasks, such as rotating and deleting keys. A deletion also waits until the clocks of a majority of the members are past its date. The leader's log has the reason for the delay."
-          runbook_url: "docs/runbook.md#strongroomschedulelate"
+          runbook_url: "docs/operations/runbook.md#strongroomschedulelate"
 
       - alert: StrongroomBackupLate
         # A failed attempt is repeated within an hour, and does not move the date. 0 means that the
@@ -237,7 +237,7 @@ groups:
         annotations:
           summary: "a scheduled backup of {{ $labels.job }} has been due for {{ $value | humanizeDuration }}"
           description: "`strongroom backup schedule show` has the reason. After a restore, the schedule rests until you set it again."
-          runbook_url: "docs/runbook.md#strongroombackuplate"
+          runbook_url: "docs/operations/runbook.md#strongroombackuplate"
 
       - alert: StrongroomBackupForked
         expr: max by (namespace, job) (strongroom_warning{kind="backup_forked"}) == 1
@@ -245,7 +245,7 @@ groups:
         annotations:
           summary: "The backups of {{ $labels.job }} have forked"
           description: "Its disks were rolled back, or a copy of them has run. The cluster may lack keys and revocations."
-          runbook_url: "docs/runbook.md#strongroombackupforked"
+          runbook_url: "docs/operations/runbook.md#strongroombackupforked"
 
       - alert: StrongroomKeysInNoBackup
         # The node that is most up to date has the latest time. 0 means that there is no such key version.
@@ -258,7 +258,7 @@ groups:
         annotations:
           summary: "{{ $value }} key versions of {{ $labels.job }} are in no backup, the oldest for more than an hour"
           description: "Data under them is lost with the nodes. See `strongroom backup schedule show`."
-          runbook_url: "docs/runbook.md#strongroomkeysinnobackup"
+          runbook_url: "docs/operations/runbook.md#strongroomkeysinnobackup"
 
       - alert: StrongroomFeedLags
         # Above the longest --every of your feeds.
@@ -268,7 +268,7 @@ groups:
         annotations:
           summary: "audit events of {{ $labels.job }} have waited for a feed for {{ $value | humanizeDuration }}"
           description: "`strongroom audit feed list` has the reason. Without an archive, the nodes keep these events beyond their retention."
-          runbook_url: "docs/runbook.md#strongroomfeedlags"
+          runbook_url: "docs/operations/runbook.md#strongroomfeedlags"
 
       - alert: StrongroomAuditLogChanged
         # From the file of `strongroom audit watch --metrics-file`.
@@ -277,7 +277,7 @@ groups:
         annotations:
           summary: "the audit log does not continue what {{ $labels.instance }} has seen"
           description: "The cluster was rolled back or restored, or it is another one. Disabled keys and revoked tokens may work again."
-          runbook_url: "docs/runbook.md#strongroomauditlogchanged"
+          runbook_url: "docs/operations/runbook.md#strongroomauditlogchanged"
 
       - alert: StrongroomUnsealerFails
         expr: strongroom_unsealer_works == 0
@@ -286,7 +286,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot use the unsealer {{ $labels.unsealer }}"
           description: "Its next restart may need shares. `strongroom unsealer test` has the reason."
-          runbook_url: "docs/runbook.md#strongroomunsealerfails"
+          runbook_url: "docs/operations/runbook.md#strongroomunsealerfails"
 
       - alert: StrongroomWarning
         expr: strongroom_warning == 1 or strongroom_s3_warning == 1
@@ -295,7 +295,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} warns of {{ $labels.kind }}"
           description: "A background job fails, or something expires. `strongroom status`, or /status of a gateway, says what to do."
-          runbook_url: "docs/runbook.md#strongroomwarning"
+          runbook_url: "docs/operations/runbook.md#strongroomwarning"
 
       - alert: StrongroomStateUnverified
         expr: strongroom_state_verified == 0
@@ -304,7 +304,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has not compared its state with that of a majority"
           description: "The node cannot serve before it has. Either no majority agrees with it, or it cannot reach one. A sealed node compares its state when it is unsealed."
-          runbook_url: "docs/runbook.md#strongroomstateunverified"
+          runbook_url: "docs/operations/runbook.md#strongroomstateunverified"
 
   - name: strongroom-security
     rules:
@@ -314,7 +314,7 @@ groups:
         annotations:
           summary: "the certificate of {{ $labels.instance }} {{ if lt $value 0.0 }}has expired{{ else }}expires in {{ $value | humanizeDuration }}{{ end }}"
           description: "Replace the certificate files; the node reloads them within seconds. When the certificate expires, the node's connections end, and it is not ready."
-          runbook_url: "docs/runbook.md#strongroomcertificateends"
+          runbook_url: "docs/operations/runbook.md#strongroomcertificateends"
 
       - alert: StrongroomCertificateEndsSoon
         expr: (strongroom_certificate_not_after_timestamp_seconds or strongroom_front_certificate_not_after_timestamp_seconds) - time() < 3 * 86400
@@ -322,7 +322,7 @@ groups:
         annotations:
           summary: "the certificate of {{ $labels.instance }} {{ if lt $value 0.0 }}has expired{{ else }}expires in {{ $value | humanizeDuration }}{{ end }}"
           description: "Replace the certificate files; the node reloads them within seconds. When the certificate expires, the node's connections end, and it is not ready."
-          runbook_url: "docs/runbook.md#strongroomcertificateendssoon"
+          runbook_url: "docs/operations/runbook.md#strongroomcertificateendssoon"
 
       - alert: StrongroomCertificateRefused
         expr: increase(strongroom_certificate_reloads_total{result="refused"}[15m]) > 0
@@ -330,7 +330,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refused its new certificate files"
           description: "The files are incomplete, do not belong together, or name another identity. The node's log has the reason."
-          runbook_url: "docs/runbook.md#strongroomcertificaterefused"
+          runbook_url: "docs/operations/runbook.md#strongroomcertificaterefused"
 
       - alert: StrongroomClockOffset
         expr: abs(strongroom_clock_offset_seconds) > 1
@@ -339,7 +339,7 @@ groups:
         annotations:
           summary: "the clock of {{ $labels.instance }} differs from the {{ $labels.to }}'s by {{ $value | humanizeDuration }}"
           description: "Clocks decide only when tokens, certificates and imported material expire, and when keys are deleted and rotated. Check the node's time synchronisation."
-          runbook_url: "docs/runbook.md#strongroomclockoffset"
+          runbook_url: "docs/operations/runbook.md#strongroomclockoffset"
 
       - alert: StrongroomClusterTimeAhead
         expr: max by (namespace, job) (strongroom_cluster_time_ahead_seconds) > 60
@@ -347,8 +347,8 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "cluster time of {{ $labels.job }} is {{ $value | humanizeDuration }} ahead of its members' clocks"
-          description: "The clocks of a majority of the members were ahead earlier, or are behind now. Existing tokens may expire early, and keys are deleted late. See 'A clock that was ahead' in docs/failures.md."
-          runbook_url: "docs/runbook.md#strongroomclustertimeahead"
+          description: "The clocks of a majority of the members were ahead earlier, or are behind now. Existing tokens may expire early, and keys are deleted late. See 'A clock that was ahead' in docs/operations/failures.md."
+          runbook_url: "docs/operations/runbook.md#strongroomclustertimeahead"
 
       - alert: StrongroomRefusals
         # Counts only calls of applications and administrators. Ignores less than one refusal in two
@@ -363,7 +363,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} refuses {{ $value | humanizePercentage }} of its calls"
           description: "strongroom_calls_total counts them by code. The audit log shows who made them."
-          runbook_url: "docs/runbook.md#strongroomrefusals"
+          runbook_url: "docs/operations/runbook.md#strongroomrefusals"
 
       - alert: StrongroomUnauthenticated
         expr: sum by (namespace, job) (rate(strongroom_unauthenticated_total[5m])) > 1
@@ -372,7 +372,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} gets {{ $value | humanize }} calls a second without a valid token"
           description: "A caller still uses an expired or revoked token, or someone is trying to get access."
-          runbook_url: "docs/runbook.md#strongroomunauthenticated"
+          runbook_url: "docs/operations/runbook.md#strongroomunauthenticated"
 
       - alert: StrongroomShareRefused
         expr: sum by (namespace, job, reason) (increase(strongroom_shares_refused_total[15m])) > 0
@@ -380,7 +380,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} refused shares: {{ $labels.reason }}"
           description: "Holders enter shares only to unseal a node. If nobody is unsealing one, find out who tried. The audit log has each refused share."
-          runbook_url: "docs/runbook.md#strongroomsharerefused"
+          runbook_url: "docs/operations/runbook.md#strongroomsharerefused"
 
       - alert: StrongroomFaults
         # The first fault of a kind begins its series, so that shows no increase.
@@ -392,7 +392,7 @@ groups:
         annotations:
           summary: "{{ $labels.operation }} failed on {{ $labels.instance }} because of an internal error ({{ $labels.code }})"
           description: "The node's log has the details."
-          runbook_url: "docs/runbook.md#strongroomfaults"
+          runbook_url: "docs/operations/runbook.md#strongroomfaults"
 
       - alert: StrongroomBoundHit
         expr: sum by (namespace, job, instance, bound) (rate(strongroom_bound_hits_total[5m])) > 0.1
@@ -400,8 +400,8 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has reached its bound '{{ $labels.bound }}'"
-          description: "The node refuses or delays everything above this bound. It has more to do than it can, or someone is flooding it. docs/metrics.md explains each bound."
-          runbook_url: "docs/runbook.md#strongroomboundhit"
+          description: "The node refuses or delays everything above this bound. It has more to do than it can, or someone is flooding it. docs/reference/metrics.md explains each bound."
+          runbook_url: "docs/operations/runbook.md#strongroomboundhit"
 
       - alert: StrongroomSecretsNotLocked
         expr: strongroom_secret_memory_locked == 0
@@ -409,4 +409,4 @@ groups:
         annotations:
           summary: "secrets of {{ $labels.instance }} may be written to swap"
           description: "The system refused to lock the node's memory. Raise LimitMEMLOCK, switch off swap, and restart the node."
-          runbook_url: "docs/runbook.md#strongroomsecretsnotlocked"
+          runbook_url: "docs/operations/runbook.md#strongroomsecretsnotlocked"

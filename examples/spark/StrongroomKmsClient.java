@@ -32,7 +32,7 @@ import org.apache.parquet.crypto.ParquetCryptoRuntimeException;
 import org.apache.parquet.crypto.keytools.KmsClient;
 
 /**
- * Wraps and unwraps the keys of Parquet files with a Strongroom cluster. See docs/parquet.md.
+ * Wraps and unwraps the keys of Parquet files with a Strongroom cluster. See docs/integrations/parquet.md.
  *
  * <p>Reads the variables that {@code strongroom key allow --env-out} writes. It signs requests
  * itself, because Spark comes without an AWS SDK. It does not retry: a failed call fails the task.

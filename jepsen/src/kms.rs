@@ -3,7 +3,7 @@
 //! An operation's fields are in its value, which is a map. A field that the response lacks is taken
 //! from the request. `:node` (a number), `:request` (the request id) and `:credential` (a token's
 //! name, never the token) are stored beside the value. So is `:error`, which is a reason from
-//! `docs/errors.md`. A call through a front names no node and has `:through :front`: the front may
+//! `docs/reference/errors.md`. A call through a front names no node and has `:through :front`: the front may
 //! try it at several nodes, each of which records its attempt.
 //!
 //! | operation | request | response |

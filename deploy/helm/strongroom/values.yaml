@@ -1,4 +1,4 @@
-# docs/kubernetes.md explains these.
+# docs/deployment/kubernetes.md explains these.
 
 # For `condition: strongroom.enabled` in a parent chart.
 enabled: true
@@ -69,7 +69,7 @@ backup:
   destination: ""
   every: 1d
   keep: 30
-  # Both are on for a new schedule, so no key is created while the destination is down (docs/backup.md). What is not set
+  # Both are on for a new schedule, so no key is created while the destination is down (docs/operations/backups.md). What is not set
   # stays as it is in the cluster.
   # continuous: true
   # holdNewMaterial: true
@@ -84,7 +84,7 @@ backup:
   # A volume that all pods can write (ReadWriteMany), mounted at /backups.
   existingClaim: ""
 
-# After the loss of all volumes (docs/disaster-recovery.md).
+# After the loss of all volumes (docs/operations/disaster-recovery.md).
 restore:
   # The pods wait for a restore: the chart forms no cluster, and applies nothing.
   enabled: false
@@ -192,7 +192,7 @@ monitoring:
   job: ""
   # Label matchers for the series of gateways and `audit watch`. Empty: this namespace, or none.
   externalMatchers: ""
-  # Where your copy of docs/runbook.md is.
-  runbookUrl: docs/runbook.md
+  # Where your copy of docs/operations/runbook.md is.
+  runbookUrl: docs/operations/runbook.md
   # A ConfigMap with the label grafana_dashboard.
   dashboards: false

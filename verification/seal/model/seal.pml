@@ -1,5 +1,5 @@
 /*
- * The seal protocol (docs/seal-protocol.md): three nodes, and one agreed log.
+ * The seal protocol (docs/internals/seal-protocol.md): three nodes, and one agreed log.
  *
  * This file lists the steps. Each is atomic, as the code is between two waits. A line "Rust:"
  * names a file below crates/, and the functions that the text after it stands for.

@@ -98,7 +98,7 @@ pub async fn allow_application<C: Calls>(
     let refuse = |why: &str| Err(C::refusal(why.to_owned()));
     if key.key_usage() == KeyUsage::SignSshCertificates {
         return refuse(
-            "only a policy can allow certificates of SSH, and says for which principals: see docs/ssh.md",
+            "only a policy can allow certificates of SSH, and says for which principals: see docs/integrations/ssh.md",
         );
     }
     // Validate everything first, so that a mistake does not leave a user behind.

@@ -22,7 +22,7 @@ const ERROR_INFO_DOMAIN: &str = "strongroom";
 const RETRY_AFTER_MAX: Duration = Duration::from_hours(1);
 
 /// The values of [`Error::reason`] that this crate checks for or creates itself. The service
-/// returns others too: `docs/errors.md` lists them all.
+/// returns others too: `docs/reference/errors.md` lists them all.
 pub mod reason {
     use strongroom_operations::Reason;
 

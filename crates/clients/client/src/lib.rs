@@ -34,7 +34,7 @@
 #![allow(clippy::disallowed_methods, reason = "deadlines are measured and request ids drawn here")]
 
 #[cfg(doctest)]
-#[doc = include_str!("../../../../docs/client.md")]
+#[doc = include_str!("../../../../docs/applications/rust-client.md")]
 struct Manual;
 
 mod address;

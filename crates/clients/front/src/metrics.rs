@@ -280,7 +280,7 @@ mod tests {
 
     use super::*;
 
-    const DOCUMENT: &str = include_str!("../../../../docs/front.md");
+    const DOCUMENT: &str = include_str!("../../../../docs/deployment/front.md");
     const PREFIX: &str = "strongroom_front";
 
     /// Names in the cell of a table.

@@ -5,7 +5,7 @@
 //!
 //! An IPv6 address counts as its /64 network, because one host usually gets a whole /64. Behind a
 //! load balancer that hides addresses, all callers are one source, and the limits must be raised
-//! (`docs/front.md`).
+//! (`docs/deployment/front.md`).
 
 use std::{
     collections::HashMap,

@@ -1,6 +1,6 @@
 //! The table of which algorithms each key spec and usage supports, as in AWS KMS.
 //!
-//! All checks use this table, and a test in `model` compares `docs/algorithms.md` with it.
+//! All checks use this table, and a test in `model` compares `docs/reference/algorithms.md` with it.
 
 use crate::{
     EncapsulationAlgorithm, EncryptionAlgorithm, KeyAgreementAlgorithm, KeySpec, KeyUsage,

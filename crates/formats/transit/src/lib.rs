@@ -1,6 +1,6 @@
 //! The part of Vault's transit API that the cluster serves: paths, request bodies and ciphertexts.
 //!
-//! Whatever a request asks for and the cluster does not do is refused by name. `docs/transit.md`
+//! Whatever a request asks for and the cluster does not do is refused by name. `docs/integrations/transit.md`
 //! lists the differences from Vault and OpenBao.
 
 mod fields;

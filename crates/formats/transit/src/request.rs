@@ -150,7 +150,7 @@ impl CryptoItem {
                 CryptoInput::DataKey { bytes: bits.unwrap_or(256) / 8, returns_plaintext }
             }
         };
-        // These names and the encoding are a stored format: see `docs/transit.md`.
+        // These names and the encoding are a stored format: see `docs/integrations/transit.md`.
         let mut context = Vec::new();
         for name in ["context", "associated_data"] {
             let bytes = fields.bytes(name)?;

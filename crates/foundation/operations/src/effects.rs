@@ -4,7 +4,7 @@
 //! and a new variant must be handled by each of them.
 
 /// What an operation does with an existing key. This determines which key states allow it, and
-/// which state follows (`docs/key-states.md`).
+/// which state follows (`docs/reference/key-states.md`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyHandling {
     /// No caller requests the operation for an existing key, so no key state is checked.

@@ -1,4 +1,4 @@
-//! Exports audit events to other systems (`docs/audit.md`).
+//! Exports audit events to other systems (`docs/security/audit-log.md`).
 //!
 //! A [`ExportDestination`] is a directory, bucket or server that receives the events. Its
 //! [`ExportBatch`] collects events in one [`ExportFormat`], and is delivered as a whole.

@@ -211,8 +211,8 @@ pub(super) fn check_without_login(core: &NodeCore) -> Vec<Risk> {
 mod tests {
     #[test]
     fn the_manual_lists_exactly_these_points() {
-        let production = include_str!("../../../../docs/production.md");
-        let recovery = include_str!("../../../../docs/compromise.md");
+        let production = include_str!("../../../../docs/deployment/production-checklist.md");
+        let recovery = include_str!("../../../../docs/security/compromised-node.md");
         for (manual, items) in
             [(production, &super::CHECKLIST[..]), (recovery, &super::recovery::STEPS)]
         {

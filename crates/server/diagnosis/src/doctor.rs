@@ -115,7 +115,7 @@ fn check_failure_tolerance(voters: usize, serving: usize, is_starved: bool) -> F
     let advice = if serving < voters && is_starved {
         MORE_CPU_ADVICE
     } else if serving < voters {
-        "start and unseal the others. If their disks are lost, see docs/disaster-recovery.md"
+        "start and unseal the others. If their disks are lost, see docs/operations/disaster-recovery.md"
     } else {
         "run three or five nodes that do not fail together"
     };
@@ -132,7 +132,12 @@ fn check_failure_tolerance(voters: usize, serving: usize, is_starved: bool) -> F
 fn check_certificate_expiry(not_after: UnixMillis, notices: &[String], now: UnixMillis) -> Finding {
     let days = format!("valid for {} more days", not_after.0.saturating_sub(now.0) / DAY_MS);
     let message = if notices.is_empty() { days } else { notices.join("; ") };
-    finding("certificates", message, notices.is_empty(), "renew them: see docs/configuration.md")
+    finding(
+        "certificates",
+        message,
+        notices.is_empty(),
+        "renew them: see docs/reference/configuration.md",
+    )
 }
 
 /// Runs `doctor`'s checks on a running node, using only what the node already knows.
@@ -159,7 +164,7 @@ pub fn check_running_node(core: &NodeCore) -> Vec<Finding> {
         matches!(kind, Kind::CertificateExpiry | Kind::DiskFilling | Kind::Holders | Kind::SlowDisk)
     };
     for warning in warnings::collect(core).into_iter().filter(|it| !is_already_covered(it.kind)) {
-        let advice = warning.advice.as_deref().unwrap_or("see docs/health.md");
+        let advice = warning.advice.as_deref().unwrap_or("see docs/operations/health-checks.md");
         let check = warning.kind.name().replace('_', " ");
         findings.push(finding(&check, warning.problem.as_str(), false, advice));
     }
@@ -244,7 +249,7 @@ fn check_members(core: &NodeCore, members: &[MemberView]) -> Vec<Finding> {
     let advice = if starved {
         MORE_CPU_ADVICE
     } else {
-        "start it, or correct its address or the firewall. If the nodes have moved, see docs/members.md"
+        "start it, or correct its address or the firewall. If the nodes have moved, see docs/operations/members.md"
     };
     let (voters, phase) = (members.iter().filter(|it| it.voter), core.lifecycle.phase());
     vec![
@@ -382,9 +387,12 @@ pub async fn check_before_start(config: &Config) -> Vec<Finding> {
             "correct the clock, or renew them",
         ),
         Ok(store) => check_certificate_expiry(store.not_after(), &store.expiry_warnings(), now),
-        Err(error) => {
-            finding("certificates", format!("{error:#}"), false, "see docs/configuration.md")
-        }
+        Err(error) => finding(
+            "certificates",
+            format!("{error:#}"),
+            false,
+            "see docs/reference/configuration.md",
+        ),
     }];
     findings.extend(probe_data_disk(config).unwrap_or_else(|error| {
         let message = format!("can't write where {} is: {error}", config.data_dir.display());
@@ -432,9 +440,12 @@ pub async fn check_before_start(config: &Config) -> Vec<Finding> {
             Ok(it) => {
                 finding("unsealers", format!("{name} is {}", it.wrapped.description), true, "")
             }
-            Err(error) => {
-                finding("unsealers", format!("{name}: {error:#}"), false, "see docs/unsealing.md")
-            }
+            Err(error) => finding(
+                "unsealers",
+                format!("{name}: {error:#}"),
+                false,
+                "see docs/operations/auto-unseal.md",
+            ),
         });
     }
     findings

@@ -132,7 +132,7 @@ fn clock_warnings(core: &NodeCore) -> Vec<OperatorWarning> {
         all.push(OperatorWarning::new(
             Kind::CertificateEarly,
             format!("its certificate is not valid before {day}, so callers and members refuse it"),
-            "correct the clock, or renew the certificate (docs/configuration.md)",
+            "correct the clock, or renew the certificate (docs/reference/configuration.md)",
         ));
     }
     all
@@ -170,7 +170,7 @@ fn machine_warnings(core: &NodeCore) -> Vec<OperatorWarning> {
             format!(
                 "its certificate is not for {host}, so AWS clients and browsers refuse it there"
             ),
-            "renew it for that host (docs/members.md), or set node.client_address to the name that \
+            "renew it for that host (docs/operations/members.md), or set node.client_address to the name that \
              callers use",
         ));
     }
@@ -318,7 +318,7 @@ fn node_conditions(core: &NodeCore) -> [WarningCondition; 7] {
             Kind::SnapshotFiles,
             core.monitoring.sample().manifest_bytes > limits::SNAPSHOT_MANIFEST_BYTES_MAX / 2,
             "its state has more than half the files that a backup or a new member can take",
-            "see docs/health.md",
+            "see docs/operations/health-checks.md",
         ),
     ]
 }
@@ -343,7 +343,7 @@ fn storage_conditions(core: &NodeCore) -> [WarningCondition; 10] {
             Kind::AuditForked,
             audit.is_forked,
             "the archive contradicts the audit log, so the cluster was rolled back",
-            "see docs/audit.md",
+            "see docs/security/audit-log.md",
         ),
         (
             Kind::AuditRetention,

@@ -82,7 +82,7 @@ pub async fn watch(core: Arc<NodeCore>) {
             TimeAheadReport::Ahead => tracing::warn!(
                 ahead_seconds = ahead_ms / 1000,
                 "cluster time is ahead of the members' clocks: they were ahead once, or are \
-                 behind at present; see docs/failures.md, \"A clock that was ahead\""
+                 behind at present; see docs/operations/failures.md, \"A clock that was ahead\""
             ),
             TimeAheadReport::Resolved => {
                 tracing::info!("cluster time follows the members' clocks again")
@@ -92,7 +92,7 @@ pub async fn watch(core: Arc<NodeCore>) {
         match (std::mem::replace(&mut was_leap_pending, is_leap_pending), is_leap_pending) {
             (false, true) => tracing::warn!(
                 "the members' clocks have leapt ahead, and cluster time does not follow yet; see \
-                 docs/failures.md, \"Wrong clocks\""
+                 docs/operations/failures.md, \"Wrong clocks\""
             ),
             (true, false) => tracing::info!("no leap of the members' clocks is pending any more"),
             _ => {}

@@ -379,7 +379,7 @@ pub struct ConsoleProviderConfig {
     /// Additional scopes to request, such as `groups`.
     #[serde(default)]
     pub scopes: Vec<String>,
-    /// Whether a new token without `auth_time` counts as a recent sign-in. `docs/threat-model.md`
+    /// Whether a new token without `auth_time` counts as a recent sign-in. `docs/security/threat-model.md`
     /// describes the risk.
     #[serde(default)]
     pub accept_iat: bool,

@@ -4,7 +4,7 @@
 //! automatically after a full disk. A state that differs from the quorum's would produce wrong
 //! responses. A node without one of its listeners, or without its ledger, looks alive but is
 //! useless. In each of these cases the process exits immediately, with the reason in the last log
-//! line and in the exit code. `docs/failures.md` says what to do about each code.
+//! line and in the exit code. `docs/operations/failures.md` says what to do about each code.
 
 use strongroom_storage::StorageError;
 

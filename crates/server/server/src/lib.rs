@@ -75,7 +75,7 @@ fn run_blocking(config: Config) -> i32 {
     for (measure, errno) in hardening.refusals() {
         tracing::warn!(
             %errno,
-            "the operating system refuses {measure}; see docs/operations.md and \
+            "the operating system refuses {measure}; see docs/operations/maintenance.md and \
              deploy/strongroom.service"
         );
     }

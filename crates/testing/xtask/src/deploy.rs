@@ -126,9 +126,9 @@ mod tests {
                 format!("version: {version}\nappVersion: {version}\n"),
             ),
             ("deploy/compose/compose.yaml", format!("strongroom:{version}")),
-            ("docs/containers.md", format!("strongroom:{version}")),
-            ("docs/from-localstack.md", format!("strongroom:{version}")),
-            ("docs/kubernetes.md", format!("strongroom-{version}.tgz")),
+            ("docs/deployment/containers.md", format!("strongroom:{version}")),
+            ("docs/applications/emulator.md", format!("strongroom:{version}")),
+            ("docs/deployment/kubernetes.md", format!("strongroom-{version}.tgz")),
         ] {
             assert!(
                 std::fs::read_to_string(crate::root().join(file)).unwrap().contains(&text),

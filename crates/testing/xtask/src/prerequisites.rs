@@ -85,7 +85,7 @@ pub(crate) fn ensure_libfuzzer() -> anyhow::Result<PathBuf> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LongTestDependency {
     Chromium,
-    /// The engines that the recipes in `docs/recipes.md` run on.
+    /// The engines that the recipes in `docs/integrations/overview.md` run on.
     Engines,
     /// Version 2 of the AWS CLI, Vault, Java and Firefox.
     MoreClients,

@@ -2,7 +2,7 @@
 {{- define "strongroom.ruleGroups" -}}
 {{- $groups := list -}}
 {{- range list "files/records.yml" "files/alerts.yml" -}}
-  {{- $text := $.Files.Get . | replace "docs/runbook.md" $.Values.monitoring.runbookUrl -}}
+  {{- $text := $.Files.Get . | replace "docs/operations/runbook.md" $.Values.monitoring.runbookUrl -}}
   {{- $groups = concat $groups (fromYaml $text).groups -}}
 {{- end -}}
 {{- range $group := $groups -}}

@@ -182,7 +182,7 @@ impl<'a> PropertyGoal<'a> {
             }
             (P::ImportedMaterial, _) => self.imported_material_step(),
             (P::Region, _) => manual(
-                "can't be undone: a region keeps the material that it got. See docs/multi-region.md",
+                "can't be undone: a region keeps the material that it got. See docs/applications/multi-region.md",
             ),
             (P::RetiredVersions, wanted) => step_for_review(
                 &ShellCommand::new("key retire-versions", &[name])
@@ -335,7 +335,7 @@ impl<'a> PropertyGoal<'a> {
                 review("maintenance close", &[], REASON_CHANGES_SETTING)
             }
             (P::Shares | P::Unsealer | P::MaintenanceWindow | P::SealedAll, _) => {
-                manual("only holders of shares can change that: see docs/ceremony.md")
+                manual("only holders of shares can change that: see docs/operations/ceremonies.md")
             }
         }
     }

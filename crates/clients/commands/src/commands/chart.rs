@@ -2,7 +2,7 @@
 //! again after it was killed.
 //!
 //! The steps store their state in Kubernetes Secrets that Helm does not own, so the state outlives
-//! `helm uninstall`. `docs/kubernetes.md` lists these Secrets.
+//! `helm uninstall`. `docs/deployment/kubernetes.md` lists these Secrets.
 
 mod certificates;
 mod form;

@@ -24,7 +24,7 @@ use crate::{
 #[command(after_help = "\
 The lock-out is in effect on every node when the command returns, and needs no approval. Only
 `strongroom user unlock` lifts it. Anything that the person created for others stays valid: see
-docs/incident-response.md. The exit code is 3 if you or the last administrator were spared, and
+docs/security/incident-response.md. The exit code is 3 if you or the last administrator were spared, and
 keep other credentials.
 
 Examples:

@@ -49,7 +49,7 @@ is entered do the new shares replace the old ones. Until then, nothing changes.
 
 The cluster then replaces the keys that encrypt its data, and erases the old ones. Once `strongroom status` says that
 the rekey is finished, the earlier shares open only earlier backups. A rekey does not replace your keys, the cluster's
-signing key or its CA. If somebody may have had enough shares AND a backup, read docs/leaks.md.
+signing key or its CA. If somebody may have had enough shares AND a backup, read docs/security/after-a-leak.md.
 
 You can interrupt the command while it waits, and run it again later.
 

@@ -51,7 +51,7 @@ const RECORDED_ARGUMENTS: &str = "pki/setup.json";
 #[command(after_help = "\
 FILE is a file for `strongroom apply` with an [install] table. Each run performs the steps that
 it can, and tells you what to do next. Repeat the command until it reports that the cluster is
-set up. It keeps its files in the directories pki and shares beside FILE. See docs/install.md.
+set up. It keeps its files in the directories pki and shares beside FILE. See docs/deployment/install.md.
 
 If the cluster differs from [install], the command says how to remove each difference, and exits
 with 3. If you have moved the administrator's token, name it with --token-file.
@@ -239,7 +239,7 @@ impl Setup<'_> {
         ensure!(
             self.args.repeat_init || !self.has_run_init()?,
             "the nodes are empty, but {} is from an earlier cluster. To get its keys back, restore a backup: see \
-             docs/disaster-recovery.md. To form a new cluster without them, add --repeat-init",
+             docs/operations/disaster-recovery.md. To form a new cluster without them, add --repeat-init",
             self.shown("shares")
         );
         let earlier = Vec::from_iter(self.earlier_secrets()?.iter().map(|path| shell_word(path)));

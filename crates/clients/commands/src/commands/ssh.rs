@@ -39,7 +39,7 @@ pub(crate) enum SshCommand {
 #[derive(Args)]
 #[command(after_help = "\
 The key must have the usage SIGN_SSH_CERTIFICATES, and a policy must allow you ssh:SignCertificate
-for each principal (docs/ssh.md).
+for each principal (docs/integrations/ssh.md).
 
 Examples:
   strongroom ssh sign --key-id ssh-ca --principal deploy --in id_ed25519.pub

@@ -217,7 +217,7 @@ fn print_cluster_status_table(
     {
         output.print_wrapped(format!(
             "{} of {} nodes respond. The quorum needs a majority: start the others, or repair the network. \
-             See docs/failures.md",
+             See docs/operations/failures.md",
             statuses.len(),
             responses.len()
         ))?;
@@ -307,7 +307,8 @@ fn backup_exposure_line(statuses: &[&NodeStatusResponse]) -> Option<String> {
     let with_exposure = statuses.iter().filter(|status| status.backup_exposure.is_some());
     let exposure =
         with_exposure.max_by_key(|status| status.applied_index)?.backup_exposure.as_ref()?;
-    let line = format!("{}. See docs/disaster-recovery.md", printable(&exposure.message));
+    let line =
+        format!("{}. See docs/operations/disaster-recovery.md", printable(&exposure.message));
     (!exposure.message.is_empty()).then_some(line)
 }
 
@@ -424,7 +425,7 @@ fn problem_lines(statuses: &[&NodeStatusResponse], now: u64) -> Vec<String> {
     if ahead > CLOCK_SKEW_MAX_MS {
         let ahead = span_text(ahead);
         lines.push(format!(
-            "Cluster time is {ahead} ahead of the nodes' clocks: see docs/failures.md, \
+            "Cluster time is {ahead} ahead of the nodes' clocks: see docs/operations/failures.md, \
              \"A clock that was ahead\""
         ));
     }

@@ -65,7 +65,7 @@ pub(crate) enum TeamCommand {
 For example, the team shop owns the keys with the tag team=shop, the aliases shop/..., and the
 users, roles, groups and policies named shop-... on the path /teams/shop/. Its lead manages
 these, and nothing else. If a second person must approve, run the command again
-afterwards. See docs/teams.md.")]
+afterwards. See docs/security/teams.md.")]
 pub(crate) struct CreateArgs {
     /// Name of the team
     #[arg(value_parser = parse_team_name)]

@@ -9,10 +9,10 @@ use super::{code_list, section};
 const INTRODUCTION: &str = "\
 # Actions and condition keys
 
-A [policy](../policies.md) can allow or deny these actions. Each row has the resource that a statement must name, and the
+A [policy](../security/policies.md) can allow or deny these actions. Each row has the resource that a statement must name, and the
 condition keys that a request can have in a cluster. The [global keys](#global-condition-keys) come in addition.
 An `Allow` of `*` does not include the actions of `kmip` and `ssh`: name them. No wildcard allows
-[`strongroom:ManageKeysWithoutApproval`](../policies.md#let-an-application-manage-its-own-keys).";
+[`strongroom:ManageKeysWithoutApproval`](../security/policies.md#let-an-application-manage-its-own-keys).";
 
 pub(super) fn page() -> Vec<String> {
     let mut services = BTreeMap::<_, Vec<_>>::new();

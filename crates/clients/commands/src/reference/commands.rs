@@ -6,7 +6,7 @@ const INTRODUCTION: &str = "\
 # Commands
 
 This page has the help of every command. The options of `strongroom` itself apply to all commands that call a cluster.
-[Configuration](../configuration.md) explains profiles and variables.";
+[Configuration](configuration.md) explains profiles and variables.";
 
 pub(super) fn page() -> Vec<String> {
     let mut lines = vec![INTRODUCTION.to_owned()];

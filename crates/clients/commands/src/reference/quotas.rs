@@ -9,8 +9,8 @@ const INTRODUCTION: &str = "\
 # Quotas
 
 These limits are fixed. There is no quota on the number of keys or users, and none on the request rate unless you
-[configure `limits.rates`](../configuration.md). White space does not count in the characters of a policy.
-The [front](../front.md), the [S3 gateway](../s3.md), [KMIP](../kmip.md) and the [console](../console.md) have further limits.";
+[configure `limits.rates`](configuration.md). White space does not count in the characters of a policy.
+The [front](../deployment/front.md), the [S3 gateway](../integrations/s3-gateway.md), [KMIP](../integrations/kmip.md) and the [console](../start/console.md) have further limits.";
 const COLUMNS: [&str; 2] = ["quota", "limit"];
 
 pub(super) fn page() -> Vec<String> {

@@ -9,7 +9,7 @@ use strongroom_crypto::{
 
 use super::*;
 
-const PAGE: &str = include_str!("../../../../../docs/algorithms.md");
+const PAGE: &str = include_str!("../../../../../docs/reference/algorithms.md");
 
 /// The rows of the page's table that begins with this head, sorted. A row with several names in its
 /// first cell counts as a row for each.
@@ -20,7 +20,7 @@ fn table(head: &str) -> Vec<String> {
         let (names, rest) = line.split_once(" |").unwrap();
         rows.extend(names.split(", ").map(|name| format!("| {name} |{rest}")));
     }
-    assert!(!rows.is_empty(), "docs/algorithms.md has no table {head}");
+    assert!(!rows.is_empty(), "docs/reference/algorithms.md has no table {head}");
     rows.sort();
     rows
 }
@@ -63,7 +63,7 @@ fn the_documentation_lists_every_key_and_what_it_can_do() {
     let mut rows: Vec<_> = rows.collect();
     rows.sort();
     let documented = table("| spec | usage | operations | algorithms |");
-    assert_eq!(documented, rows, "docs/algorithms.md should have:\n{}", rows.join("\n"));
+    assert_eq!(documented, rows, "docs/reference/algorithms.md should have:\n{}", rows.join("\n"));
 }
 
 #[test]
@@ -83,7 +83,7 @@ fn the_documentation_lists_the_lengths_of_messages() {
     let mut sorted: Vec<_> = rows.lines().collect();
     sorted.sort_unstable();
     let documented = table("| algorithm | `RAW` | `DIGEST` | `EXTERNAL_MU` | `PRE_HASH` |");
-    assert_eq!(documented, sorted, "docs/algorithms.md should have:\n{rows}");
+    assert_eq!(documented, sorted, "docs/reference/algorithms.md should have:\n{rows}");
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Key states: the operations that each allows, and the transitions between them.
 //!
 //! A single table covers every operation on an existing key (AWS KMS Developer Guide, "Key states
-//! of KMS keys"). `docs/key-states.md` shows it.
+//! of KMS keys"). `docs/reference/key-states.md` shows it.
 
 use strongroom_operations::{KeyHandling, Operation};
 

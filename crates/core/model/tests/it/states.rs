@@ -239,10 +239,10 @@ fn tables() -> String {
 
 #[test]
 fn the_page_shows_the_table() {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/key-states.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/reference/key-states.md");
     let page = fs::read_to_string(page).unwrap();
     let table = tables();
-    assert!(page.contains(&table), "docs/key-states.md must have this table:\n{table}");
+    assert!(page.contains(&table), "docs/reference/key-states.md must have this table:\n{table}");
 }
 
 fn list_aliases(

@@ -1,4 +1,4 @@
-//! The manual `docs/policies.md`: each policy decides about the requests below it as the page says.
+//! The manual `docs/security/policies.md`: each policy decides about the requests below it as the page says.
 
 use std::{collections::BTreeMap, fs, path::Path};
 
@@ -11,7 +11,7 @@ use strongroom_policy::{
 use crate::common::Facts;
 
 fn page() -> String {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/policies.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/security/policies.md");
     fs::read_to_string(path).unwrap()
 }
 

@@ -1,6 +1,6 @@
 //! The bytes of a key file from which an unsealer's key is derived.
 //!
-//! **This is a stored format** (`docs/seal-protocol.md`). If the result changes for any file, the
+//! **This is a stored format** (`docs/internals/seal-protocol.md`). If the result changes for any file, the
 //! nodes with that file no longer unseal. So this module shares no code with the readers of other
 //! text, which may change.
 

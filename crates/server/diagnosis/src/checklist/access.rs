@@ -44,7 +44,7 @@ pub(super) fn check_unsealer_key_location(core: &NodeCore, _: &DecisionContext<'
         core,
         id::UNSEALER_KEY,
         "one stolen disk gives the root key, because an unsealer's key file is beside the data of",
-        "keep the key under a TPM, or on another device: see docs/unsealing.md",
+        "keep the key under a TPM, or on another device: see docs/operations/auto-unseal.md",
         "no unsealer's key file is on the file system of the data",
     ))
 }
@@ -191,7 +191,7 @@ pub(super) fn check_waiver_holders(core: &NodeCore, ctx: &DecisionContext<'_>) -
     } else {
         CheckOutcome::at_risk(
             format!("{message}, nor for the keys of others by {}", first_names(&unlimited)),
-            "limit each statement with strongroom:ManageKeysWithoutApproval by a tag of the keys: see docs/policies.md",
+            "limit each statement with strongroom:ManageKeysWithoutApproval by a tag of the keys: see docs/security/policies.md",
         )
     };
     all.truncate(HOLDERS_LISTED);

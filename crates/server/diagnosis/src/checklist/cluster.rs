@@ -164,7 +164,7 @@ pub(super) fn check_holder_files(core: &NodeCore, _: &DecisionContext<'_>) -> Ch
 /// Checks whether AWS clients, which take only one address, have one that survives the loss of a
 /// machine.
 pub(super) fn check_shared_address(core: &NodeCore, _: &DecisionContext<'_>) -> CheckResult {
-    const ADVICE: &str = "see \"One address\" in docs/install.md";
+    const ADVICE: &str = "see \"One address\" in docs/deployment/install.md";
     let address = &core.config.cluster.shared_address;
     if address.is_empty() {
         let message =
@@ -192,7 +192,7 @@ pub(super) fn check_auto_unseal(core: &NodeCore, _: &DecisionContext<'_>) -> Che
     Ok(if records.seal.custody.unsealers.is_empty() {
         CheckOutcome::at_risk(
             "a node that restarts stays sealed until holders enter their shares",
-            "add an unsealer (docs/unsealing.md), or accept this if enough holders are on call",
+            "add an unsealer (docs/operations/auto-unseal.md), or accept this if enough holders are on call",
         )
     } else {
         CheckOutcome::passed("the cluster has an unsealer")
@@ -255,7 +255,7 @@ pub(super) fn check_metrics_scraped(core: &NodeCore, _: &DecisionContext<'_>) ->
         core,
         id::MONITORING,
         "in the last hour, nobody has read the metrics of",
-        "let Prometheus scrape listen.monitor: see docs/monitoring.md",
+        "let Prometheus scrape listen.monitor: see docs/operations/monitoring.md",
         "each node was scraped in the last hour, or has only just started",
     ))
 }

@@ -42,7 +42,7 @@ pub(super) fn conclusion(steps: &[Risk]) -> Risk {
         left => (
             RiskState::Open,
             format!("the recovery from a compromise is not complete; steps left: {left}"),
-            "follow docs/compromise.md",
+            "follow docs/security/compromised-node.md",
         ),
     };
     let (id, advice) = ("recovery".to_owned(), advice.to_owned());

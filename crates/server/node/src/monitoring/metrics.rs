@@ -1,4 +1,4 @@
-//! The Prometheus metrics that `/metrics` serves. `docs/metrics.md` lists them, and a test compares
+//! The Prometheus metrics that `/metrics` serves. `docs/reference/metrics.md` lists them, and a test compares
 //! the two.
 //!
 //! Events are counted when they happen. Current values are read when metrics are requested

@@ -15,7 +15,7 @@ use self::failures::{FAILURES, QUICK_RETRY_SECONDS};
 /// Declares [`Kind`], with the name of each variant.
 macro_rules! kinds {
     ($($(#[$doc:meta])* $kind:ident = $name:literal,)*) => {
-        /// The subject of a node's warning. `docs/health.md` lists the kinds.
+        /// The subject of a node's warning. `docs/operations/health-checks.md` lists the kinds.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Kind {
             $($(#[$doc])* $kind,)*
@@ -302,7 +302,7 @@ mod tests {
 
     #[test]
     fn the_manual_lists_exactly_these_kinds() {
-        let manual = include_str!("../../../../../docs/health.md");
+        let manual = include_str!("../../../../../docs/operations/health-checks.md");
         let (_, table) = manual.split_once("| warning |").unwrap();
         let rows = table.lines().skip(2).take_while(|line| line.starts_with('|'));
         let firsts = rows.map(|row| row.split('|').nth(1).unwrap());

@@ -115,7 +115,7 @@ fn print_recovery_summary(
         None => anstream::eprintln!(
             "Nothing was changed. --write FILE creates a backup of these entries, for a new cluster. \
              If continuous backup ran until the outage, restore from its place instead: this node may lack keys. \
-             See docs/disaster-recovery.md"
+             See docs/operations/disaster-recovery.md"
         ),
     }
     Ok(())

@@ -54,7 +54,7 @@ administrator() {
     STRONGROOM_CLIENT_CONFIG=$profiles strongroom --profile administrator "$@"
 }
 
-# As docs/disks.md and docs/s3.md say.
+# As docs/integrations/disks.md and docs/integrations/s3-gateway.md say.
 prepare_host() {
     root/usr/bin/strongroom dev --dir cluster --listen 127.0.0.1:0 --monitor 127.0.0.1:0 >cluster.log 2>&1 &
     started+=($!)

@@ -1,4 +1,4 @@
-"""docs/parquet.md and docs/archives.md as printed."""
+"""docs/integrations/parquet.md and docs/integrations/cold-archives.md as printed."""
 
 import os
 from pathlib import Path
@@ -13,8 +13,8 @@ os.environ["PATH"] = f"{python_packages('parquet', PACKAGES)}:{os.environ['PATH'
 cluster = Cluster("pki", 7400).form()
 cluster.export()
 
-sh(commands("parquet.md")[0])
-Path("lake.py").write_text(blocks("parquet.md", "python")[0])
+sh(commands("integrations/parquet.md")[0])
+Path("lake.py").write_text(blocks("integrations/parquet.md", "python")[0])
 sh("ruff check lake.py; mypy --strict --ignore-missing-imports --allow-subclassing-any lake.py")
 os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
 
@@ -34,7 +34,7 @@ fails("DisabledException", lake, salary)
 assert f"name-{SECRET}" in lake(name)
 say("columns of Parquet are encrypted, and each closes with its key")
 
-prepare, write, read = commands("archives.md")
+prepare, write, read = commands("integrations/cold-archives.md")
 os.environ.update(RCLONE_CONFIG_COLD_TYPE="alias", RCLONE_CONFIG_COLD_REMOTE=os.path.abspath("cold"))
 sh(f"mkdir reports; echo {SECRET} >reports/letter; head -c 20M /dev/urandom >reports/large")
 sh(prepare)

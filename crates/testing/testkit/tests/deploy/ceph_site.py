@@ -1,4 +1,4 @@
-"""A Ceph with one monitor, one OSD in memory and a gateway, for the tests of docs/ceph.md."""
+"""A Ceph with one monitor, one OSD in memory and a gateway, for the tests of docs/integrations/ceph.md."""
 
 import os
 import uuid

@@ -1,4 +1,4 @@
-"""The chart on a real Kubernetes, as docs/kubernetes.md uses it."""
+"""The chart on a real Kubernetes, as docs/deployment/kubernetes.md uses it."""
 
 import base64
 import json
@@ -10,7 +10,7 @@ import chart_certificates
 from common import DIST, TOOLS, Aws, Load, blocks, commands, isolate, prometheus_programs, say, sh, until
 from helm_release import ONE_MACHINE, WITHOUT_BACKUPS, has_members, hook_logs, kept, kubectl, members, notes, pods, service, start_kubernetes, strongroom, with_holders
 
-PAGE = "kubernetes.md"
+PAGE = "deployment/kubernetes.md"
 INSTALL, CHECK, UPGRADE, REPLACE = commands(PAGE)
 VALUES, POD, NEW_ID = blocks(PAGE, "yaml")
 isolate(prometheus_programs)
@@ -120,7 +120,7 @@ assert kept() == secrets
 assert Aws((service(), 7400), "ca.pem", session).call("Decrypt", CiphertextBlob=made["CiphertextBlob"])["Plaintext"] == made["Plaintext"]
 say("the cluster outlives helm uninstall")
 
-WAIT_FOR_RESTORE, RESUME = [it for it in commands("disaster-recovery.md") if it.startswith("helm")]
+WAIT_FOR_RESTORE, RESUME = [it for it in commands("operations/disaster-recovery.md") if it.startswith("helm")]
 cluster_id = json.loads(sh("strongroom backup list volumes/backups --output json"))[0]["cluster"]
 strongroom("key rotate alias/orders")
 made = Aws((service(), 7400), "ca.pem", session).call("GenerateDataKey", KeyId="alias/orders", NumberOfBytes=32)

@@ -131,8 +131,8 @@ class Machine:
 
 
 def prepare_host(cluster, machine, name):
-    """Gives the machine in the directory NAME its key and its token, as docs/disks.md says."""
-    create, install = (it.replace("db-1", name) for it in blocks("disks.md", "sh")[:2])
+    """Gives the machine in the directory NAME its key and its token, as docs/integrations/disks.md says."""
+    create, install = (it.replace("db-1", name) for it in blocks("integrations/disks.md", "sh")[:2])
     create_key, allow = create.split("\n", 1)
     key = re.search("[0-9a-f-]{36}", sh(f"{cluster.variables} {create_key}"))[0]
     sh(f"export {cluster.variables}\n{allow.replace('KEY', key)}")
@@ -191,7 +191,7 @@ def docker():
     start("docker", f"dockerd --config-file daemon.json --data-root $PWD/docker --cgroup-parent /{CGROUP} --dns 127.0.0.1")
     until("Docker", lambda: sh("docker info"))
     sh(f"mkdir -p .docker/cli-plugins; ln -s {TOOLS}/docker-compose/bin/docker-compose .docker/cli-plugins/")
-    sh(commands("containers.md")[0], cwd=DIST)
+    sh(commands("deployment/containers.md")[0], cwd=DIST)
 
 
 def get(url):

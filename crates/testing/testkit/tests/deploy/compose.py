@@ -15,7 +15,7 @@ for name in "prometheus", "alertmanager":
     sh("docker load --input " + image_of(f"{name}:debian", program, [(programs / "share/prometheus/alertmanager", "usr/share/prometheus/alertmanager")]))
     os.environ[f"{name.upper()}_IMAGE"] = f"{name}:debian"
 
-said = sh(commands("containers.md")[2])
+said = sh(commands("deployment/containers.md")[2])
 os.chdir("deploy/compose")
 on_failure("docker compose logs --tail 200")
 sh("docker compose --profile grafana config")

@@ -1,4 +1,4 @@
-"""The commands of docs/disaster-recovery.md, each after the loss that it is for. chart.py runs those of the chart."""
+"""The commands of docs/operations/disaster-recovery.md, each after the loss that it is for. chart.py runs those of the chart."""
 
 import json
 import os
@@ -10,7 +10,7 @@ from pathlib import Path
 
 from common import commands, fails, isolate, say, sh, start, until
 
-SCRIPTS = [it for it in commands("disaster-recovery.md") if not it.startswith("helm")]
+SCRIPTS = [it for it in commands("operations/disaster-recovery.md") if not it.startswith("helm")]
 PREPARE, REPLACE, COMPARE, CERTIFY, RESTORE, PROTECT, MOVE, STOP_HOLDING, REKEY, NEW_CA = SCRIPTS[:10]
 CANCEL, RESTORE_KEY, SHOW_FORK, MERGE, CLEAN_UP = SCRIPTS[10:]
 UNSEAL = "strongroom unseal --share-file share-1.txt --share-file share-2.txt"

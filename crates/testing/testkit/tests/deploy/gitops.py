@@ -13,8 +13,8 @@ import chart_values  # noqa: E402
 
 CHART = next(DIST.glob("strongroom-*.tgz"))
 VERSION = CHART.stem.removeprefix("strongroom-")
-FETCH_CA, GROW = blocks("kubernetes.md", "sh")
-[STOP_ALL_PODS] = blocks("upgrades.md", "sh")
+FETCH_CA, GROW = blocks("deployment/kubernetes.md", "sh")
+[STOP_ALL_PODS] = blocks("operations/upgrades.md", "sh")
 UPGRADE = f"helm upgrade strongroom {CHART} --reuse-values"
 sh(f"git -C {ROOT} -c safe.directory='*' archive {LATEST_RELEASE} deploy | tar -x; cp -rL deploy/helm/strongroom old")
 chart_values.check(CHART, "old")

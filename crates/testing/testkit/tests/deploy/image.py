@@ -1,4 +1,4 @@
-"""The image on a real engine, as docs/containers.md and docs/from-localstack.md use it; the bill of materials; the end of the Dockerfile."""
+"""The image on a real engine, as docs/deployment/containers.md and docs/applications/emulator.md use it; the bill of materials; the end of the Dockerfile."""
 
 import json
 import os
@@ -7,7 +7,7 @@ from pathlib import Path
 
 from common import DIST, ROOT, TOOLS, blocks, commands, docker, fails, image_of, isolate, python_packages, say, sh, until
 
-EMULATOR_PAGE = "from-localstack.md"
+EMULATOR_PAGE = "applications/emulator.md"
 APPLICATION = ROOT / "crates/testing/testkit/tests/emulator/application"
 PACKAGES = "boto3==1.45.16 cryptography==51.0.1 pytest==9.2.0 PyYAML==6.0.5 testcontainers==4.16.0 'cyclonedx-python-lib[json-validation]'"
 
@@ -27,8 +27,8 @@ say("the bill of materials is valid")
 
 docker()
 image = sh("docker images --format '{{.Repository}}:{{.Tag}}'").strip()
-Path("keys.toml").write_text(blocks("apply.md", "toml")[1])
-page = commands("containers.md")[1]
+Path("keys.toml").write_text(blocks("deployment/apply.md", "toml")[1])
+page = commands("deployment/containers.md")[1]
 Path("client.py").write_text("""
 import boto3, pathlib
 kms, blob = boto3.client("kms"), pathlib.Path("blob")

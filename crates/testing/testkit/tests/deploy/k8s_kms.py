@@ -1,4 +1,4 @@
-"""A real API server writes Secrets through the plugin, as docs/kubernetes-secrets.md sets it up."""
+"""A real API server writes Secrets through the plugin, as docs/integrations/kubernetes-secrets.md sets it up."""
 
 import base64
 import json
@@ -7,7 +7,7 @@ from pathlib import Path
 import control_plane
 from common import Cluster, blocks, commands, isolate, say, sh, start, until
 
-PAGE = "kubernetes-secrets.md"
+PAGE = "integrations/kubernetes-secrets.md"
 isolate()
 cluster = Cluster("kms", 7400).form()
 Path("kubernetes.toml").write_text(blocks(PAGE, "toml")[0])

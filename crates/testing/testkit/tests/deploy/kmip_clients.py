@@ -1,4 +1,4 @@
-"""docs/kmip.md, docs/ceph.md and MongoDB in docs/databases.md as printed: real clients, behind HAProxy, of three nodes."""
+"""docs/integrations/kmip.md, docs/integrations/ceph.md and MongoDB in docs/integrations/databases.md as printed: real clients, behind HAProxy, of three nodes."""
 
 import contextlib
 import glob
@@ -36,15 +36,15 @@ from pymongocrypt.synchronous.state_machine import MongoCryptCallback
 
 sh(f"echo 127.0.0.1 {HOST} >>hosts")
 cluster = Cluster("pki", 7400)
-balancer = blocks("kmip.md", "haproxy")[0]
+balancer = blocks("integrations/kmip.md", "haproxy")[0]
 for node in cluster.nodes:
     sh(f"rm pki/node-{node}.pem pki/node-{node}-key.pem; strongroom tls node --dir pki --id {node} --addresses {HOST},localhost,127.0.0.1")
     config, address = Path(f"pki/node-{node}.toml"), cluster.address(node, 6)
-    config.write_text(config.read_text().replace("[listen]\n", "[listen]\n" + blocks("kmip.md", "toml")[0].replace("0.0.0.0:5696", address)))
+    config.write_text(config.read_text().replace("[listen]\n", "[listen]\n" + blocks("integrations/kmip.md", "toml")[0].replace("0.0.0.0:5696", address)))
     balancer = balancer.replace(f"10.0.0.{node}:5696", f"{address} port {cluster.address(node, 2).split(':')[1]}")
 cluster.form().export()
 Path("haproxy.cfg").write_text("global\n    maxconn 100\n" + balancer)
-Path("create_key.py").write_text(blocks("kmip.md", "python")[0])
+Path("create_key.py").write_text(blocks("integrations/kmip.md", "python")[0])
 start("haproxy", "haproxy -db -f haproxy.cfg")
 until("HAProxy listens", lambda: socket.create_connection((HOST, 5696)))
 
@@ -176,7 +176,7 @@ def mongodb(master_key):
 
 
 def openbao():
-    create_client, create_key = commands("kmip.md")
+    create_client, create_key = commands("integrations/kmip.md")
     settings = sh(create_client).replace("ID-OF-AN-ACTIVE-AES-KEY", sh(create_key).strip())
     Path("bao.hcl").write_text(f'{settings}\nstorage "raft" {{ path = "bao" }}\napi_addr = "http://127.0.0.1:8200"\ncluster_addr = "http://127.0.0.1:8201"\nlistener "tcp" {{\naddress = "127.0.0.1:8200"\ntls_disable = true\n}}\n')
     os.environ["BAO_ADDR"] = "http://127.0.0.1:8200"
@@ -210,7 +210,7 @@ def openbao():
 
 
 def ceph():
-    _, upload, create = commands("ceph.md")
+    _, upload, create = commands("integrations/ceph.md")
     sh(create)
     site = Ceph(Path("kmip.conf").read_text(), upload)
     survives("Ceph's gateway", lambda: sh(upload + READ), idle_seconds=10)
@@ -221,7 +221,7 @@ def ceph():
 
 
 pykmip()
-sh(commands("databases.md")[1])
+sh(commands("integrations/databases.md")[1])
 mongodb({})
 mongodb({"delegated": True})
 openbao()

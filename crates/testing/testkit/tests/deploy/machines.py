@@ -1,4 +1,4 @@
-"""docs/install.md as printed, on a workstation and three hosts with systemd and SSH; then the cluster's second year."""
+"""docs/deployment/install.md as printed, on a workstation and three hosts with systemd and SSH; then the cluster's second year."""
 
 from pathlib import Path
 
@@ -43,8 +43,8 @@ for host in HOSTS[1:]:
 inside("workstation", "sudo apt install -y ./strongroom_*.deb")
 say("the hosts run")
 
-page = commands("install.md")
-Path("workstation/home/ann/cluster.toml").write_text(blocks("install.md", "toml")[0])
+page = commands("deployment/install.md")
+Path("workstation/home/ann/cluster.toml").write_text(blocks("deployment/install.md", "toml")[0])
 said = inside("workstation", "exec 2>&1\n" + "\n".join(page))
 assert "The production checks pass" in said, said
 say(said[said.index("running: strongroom tls") :].replace("\n", "\n    "))
@@ -78,9 +78,9 @@ strongroom approval rule off""")
 inside("workstation", exports + "strongroom user create app; strongroom key allow first --user app")
 one_address.run(lambda script: inside("workstation", exports + script), unseal)
 
-Path("workstation/home/ann/kubernetes.toml").write_text(blocks("kubernetes-secrets.md", "toml")[0])
-Path("workstation/home/ann/environment").write_text(blocks("kubernetes-secrets.md", "ini")[0])
-inside("workstation", exports + commands("kubernetes-secrets.md")[0] + """
+Path("workstation/home/ann/kubernetes.toml").write_text(blocks("integrations/kubernetes-secrets.md", "toml")[0])
+Path("workstation/home/ann/environment").write_text(blocks("integrations/kubernetes-secrets.md", "ini")[0])
+inside("workstation", exports + commands("integrations/kubernetes-secrets.md")[0] + """
 sudo install -D -m 0600 -t /etc/strongroom-k8s-kms token pki/ca.pem environment
 sudo systemctl enable --now strongroom-k8s-kms""")
 until("the plugin listens", lambda: inside("workstation", "sudo test -S /run/strongroom-k8s-kms/kms.sock; systemctl is-active strongroom-k8s-kms"), 30)
@@ -88,7 +88,7 @@ say("the unit of the plugin for Kubernetes starts")
 
 second_year.run(lambda script: inside("workstation", exports + script), SHARES)
 
-add, install, holder, replace = commands("members.md")[:4]
+add, install, holder, replace = commands("operations/members.md")[:4]
 for node, invite in (4, add), (5, replace):
     inside("workstation", exports + f"{invite}\nscp strongroom_*.deb node-{node}.invitation kms-{node}:")
     inside(f"kms-{node}", "sudo apt install -y ./strongroom_*.deb")

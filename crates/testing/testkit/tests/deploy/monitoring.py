@@ -84,7 +84,7 @@ main = Cluster("strongroom", 7400)
 sh("for it in strongroom/data-{1,2,3}; do mkdir $it; mount -t tmpfs -o size=2g,mode=700 none $it; done")
 sh("openssl rand -base64 32 >unseal.key; mkdir -p objects backups gone/backups forked")
 main.configure(PLACES + f'[[unsealers]]\nname = "file"\nkey_file = "{here}/unseal.key"\n[limits]\nrates = ["GenerateRandom=1"]\n')
-main.configure(blocks("monitoring.md", "toml")[0].replace("collector", "127.0.0.1") + "sample = 0\n")
+main.configure(blocks("operations/monitoring.md", "toml")[0].replace("collector", "127.0.0.1") + "sample = 0\n")
 main.form("--unsealer file")
 Path("settings.toml").write_text(f"""keys.first = {{}}
 policies.all = {{ Version = "2012-10-17", Statement = {{ Effect = "Allow", Action = ["kms:*", "s3:*"], Resource = "*" }} }}

@@ -1,4 +1,4 @@
-"""docs/ciphertext.md, docs/from-vault.md, docs/from-aws-kms.md and docs/from-localstack.md as printed.
+"""docs/reference/ciphertext-format.md, docs/migration/from-vault.md, docs/migration/from-aws-kms.md and docs/applications/emulator.md as printed.
 
 Vault and OpenBao are the real programs. A second development server stands in for AWS. LocalStack is not run.
 """
@@ -70,7 +70,7 @@ def prints(script, expected):
 
 
 def ciphertext():
-    page = "ciphertext.md"
+    page = "reference/ciphertext-format.md"
     for name, kind in ("vectors.toml", "toml"), ("vectors.json", "json"), ("blob.py", "python"):
         Path(name).write_text(blocks(page, kind)[0])
     output = blocks(page, "text")[1]
@@ -110,7 +110,7 @@ def create_and_move(name, parameters, spec, usage):
 
 def vault_signatures(with_openssl, output):
     """Each row of the page's table, with each type of key that it names."""
-    rows = re.findall(r"^\| `(\S+)` \| (?:defaults|`(\S+)`) \| `(\w+)` \| (yes|no) \|$", (ROOT / "docs/from-vault.md").read_text(), re.M)
+    rows = re.findall(r"^\| `(\S+)` \| (?:defaults|`(\S+)`) \| `(\w+)` \| (yes|no) \|$", (ROOT / "docs/migration/from-vault.md").read_text(), re.M)
     assert len(rows) == 9
     for kind, spec in SIGNING_SPECS.items():
         create_and_move(kind, f"type={kind}", spec, "SIGN_VERIFY")
@@ -170,7 +170,7 @@ def vault_macs(export_hmac_key):
 
 
 def from_vault(program):
-    page = "from-vault.md"
+    page = "migration/from-vault.md"
     practise, move, verify, with_openssl, export_hmac_key, reencrypt = commands(page)
     for name, script in zip(("move-key.sh", "reencrypt.sh"), blocks(page, "bash"), strict=True):
         Path(name).write_text(script)
@@ -207,7 +207,7 @@ def read_message(name, keyring):
 
 
 def from_aws_kms():
-    page = "from-aws-kms.md"
+    page = "migration/from-aws-kms.md"
     create, export_arns, reencrypt, move_blob = commands(page)
     for name, code in zip(("keyrings.py", "reencrypt.py"), blocks(page, "python"), strict=True):
         Path(name).write_text(code)
@@ -250,7 +250,7 @@ def from_aws_kms():
 
 def from_localstack():
     """The server with TLS. The long test `emulator` and image.py run the rest of the page."""
-    page = "from-localstack.md"
+    page = "applications/emulator.md"
     _, use, *_, serve = commands(page)
     Path("seed.toml").write_text(blocks(page, "toml")[0])
     fresh_server = f"trap 'kill $!; wait' EXIT; rm -f kms.log\n{serve}"

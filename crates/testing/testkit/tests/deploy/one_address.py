@@ -1,4 +1,4 @@
-"""boto3 at the shared address of docs/install.md, while each machine in turn is sealed or silent. machines.py calls this."""
+"""boto3 at the shared address of docs/deployment/install.md, while each machine in turn is sealed or silent. machines.py calls this."""
 
 import json
 import os
@@ -30,7 +30,7 @@ def run(workstation, unseal):
         "AWS_CA_BUNDLE": "workstation/home/ann/pki/ca.pem",
         "AWS_EC2_METADATA_DISABLED": "true",
     }
-    [client] = blocks("install.md", "python")
+    [client] = blocks("deployment/install.md", "python")
 
     def calls_go_on(what, begin, end):
         sh("rm -f stop")

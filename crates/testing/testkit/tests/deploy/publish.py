@@ -1,4 +1,4 @@
-"""Publishes to a registry on this machine, verifies that as docs/building.md says, and installs the chart from there."""
+"""Publishes to a registry on this machine, verifies that as docs/start/build-from-source.md says, and installs the chart from there."""
 
 import os
 from pathlib import Path
@@ -10,7 +10,7 @@ isolate(unpack_registry)
 VERSION = next(DIST.glob("strongroom-*.tgz")).stem.removeprefix("strongroom-")
 IMAGE = "registry.test:5000/owner/strongroom"
 PUBLISH = f"RELEASE_IMAGE={IMAGE.replace('owner', 'Owner')} RELEASE_KEY=cosign.key $STRONGROOM_XTASK publish {DIST}"
-VERIFY = f"cd downloads\n{blocks('building.md', 'sh')[0]}"
+VERIFY = f"cd downloads\n{blocks('start/build-from-source.md', 'sh')[0]}"
 os.environ |= {"IMAGE": IMAGE, "COSIGN_PASSWORD": "test", "SSL_CERT_FILE": os.path.abspath("registry.pem")}
 os.environ["PATH"] += f":{TOOLS}/publishing/bin"
 

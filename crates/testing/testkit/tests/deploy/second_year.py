@@ -49,10 +49,10 @@ def run(workstation, shares):
         until(f"{name} is accepted", lambda: applications[0].at(name, address).call("GenerateDataKey", KeyId="alias/first", NumberOfBytes=32), 40)
         endpoints[node] = name, address
 
-    [edit] = blocks("members.md", "sh")
+    [edit] = blocks("operations/members.md", "sh")
     with Load(applications, "alias/first") as load:
         old_ca = Path(CA).read_text()
-        for step in blocks("certificates.md", "sh"):
+        for step in blocks("security/certificates.md", "sh"):
             said = workstation(step)
             if "sleep" in step:
                 assert "their file since: alice, bob, carol" in workstation("strongroom doctor 2>&1 || true")

@@ -1,4 +1,4 @@
-"""docs/ssh.md and MariaDB in docs/databases.md as printed, on a host with systemd."""
+"""docs/integrations/ssh.md and MariaDB in docs/integrations/databases.md as printed, on a host with systemd."""
 
 import json
 from pathlib import Path
@@ -31,7 +31,7 @@ def events(operation):
 
 
 def ssh():
-    create, authorise, log_in, create_ca, trust, certify, create_host_ca, certify_host, revoke, install_list = commands("ssh.md")
+    create, authorise, log_in, create_ca, trust, certify, create_host_ca, certify_host, revoke, install_list = commands("integrations/ssh.md")
     administrator(create)
     fails("Permission denied", anybody, log_in)
     machine.run(authorise)
@@ -56,7 +56,7 @@ def ssh():
     assert "KEY_DISABLED" in machine.run("cat agent.log")
     say("an agent outlasts a restart of the cluster, and stops when its key is disabled")
 
-    Path("db-1/root/ssh-users.json").write_text(blocks("ssh.md", "json")[0])
+    Path("db-1/root/ssh-users.json").write_text(blocks("integrations/ssh.md", "json")[0])
     administrator(create_ca)
     machine.run(trust)
     assert anybody(certify).endswith("\ndeploy\n")
@@ -113,7 +113,7 @@ def mariadb():
     # The search finds what is not encrypted.
     host("mariadb -e \"create database plain; create table plain.t (v text); insert into plain.t values ('in-the-clear')\"")
     host("systemctl restart mariadb; grep -rq in-the-clear /var/lib/mysql")
-    host(commands("databases.md")[0])
+    host(commands("integrations/databases.md")[0])
     host(f"mariadb -e \"create database shop; create table shop.orders (v text); insert into shop.orders values ('{SECRET}')\"")
     stays_closed("mariadb", "mariadb -e 'select * from shop.orders'", "/var/lib/mysql")
     say("MariaDB's tables are encrypted, and open only with the cluster")

@@ -18,7 +18,7 @@ __all__ = ["emulator", "fails", "printed", "run", "server", "sh"]
 
 def printed(kind, words):
     """The page's first block of this kind that has these words."""
-    return re.sub(r"^\$ ", "", next(it for it in blocks("from-localstack.md", kind) if words in it), flags=re.M)
+    return re.sub(r"^\$ ", "", next(it for it in blocks("applications/emulator.md", kind) if words in it), flags=re.M)
 
 
 @contextlib.contextmanager

@@ -1,4 +1,4 @@
-"""The AWS CLI as docs/from-localstack.md prints it, that page's table of differences, and the ways in which SDKs call S3."""
+"""The AWS CLI as docs/applications/emulator.md prints it, that page's table of differences, and the ways in which SDKs call S3."""
 
 import base64
 import hashlib

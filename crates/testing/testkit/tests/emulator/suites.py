@@ -1,4 +1,4 @@
-"""The suite of `application` against moto, the emulator, and its least policy; the recipes for pytest in docs/from-localstack.md.
+"""The suite of `application` against moto, the emulator, and its least policy; the recipes for pytest in docs/applications/emulator.md.
 
 LocalStack is not run. That the suite passes against moto shows that it is not tailored to the emulator.
 """

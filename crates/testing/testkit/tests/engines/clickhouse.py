@@ -1,4 +1,4 @@
-"""docs/clickhouse.md as printed, with chDB: ClickHouse as a library."""
+"""docs/integrations/clickhouse.md as printed, with chDB: ClickHouse as a library."""
 
 import json
 from pathlib import Path
@@ -57,7 +57,7 @@ def start_and_query(sql):
 
 
 cluster = begin()
-policy, set_up, mount, config, create = printed("clickhouse.md")
+policy, set_up, mount, config, create = printed("integrations/clickhouse.md")
 Path("gateway.toml").write_text(GATEWAY)
 Path("owner.json").write_text(json.dumps(OWNER))
 sh("""echo 127.0.0.1 s3.example.org >>hosts

@@ -1,4 +1,4 @@
-"""docs/clients/cosign.md as printed, with a registry."""
+"""docs/applications/aws-clients/cosign.md as printed, with a registry."""
 
 import hashlib
 import json
@@ -39,7 +39,7 @@ def each_call(script):
 
 
 cluster = begin(unpack_registry)
-allow, sign, verify, replace_key = printed("clients/cosign.md")
+allow, sign, verify, replace_key = printed("applications/aws-clients/cosign.md")
 verify_file, verify_image = each_call(verify)
 storage = {"filesystem": {"rootdirectory": os.path.abspath("registry")}}
 Path("registry.yaml").write_text(json.dumps({"version": "0.1", "storage": storage, "http": {"addr": REGISTRY}}))

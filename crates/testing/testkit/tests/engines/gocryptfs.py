@@ -1,4 +1,4 @@
-"""docs/gocryptfs.md as printed, on a host with systemd."""
+"""docs/integrations/gocryptfs.md as printed, on a host with systemd."""
 
 from hosts import Host, system
 from recipes import CONTROL, SECRET, begin, control_is_found, no_trace, printed, until
@@ -10,7 +10,7 @@ CONTENT = f"{SECRET} before\n{SECRET} after\n"
 
 cluster = begin(system)
 host = Host(cluster, "db-1", "--bind /dev/fuse")
-(set_up,) = printed("gocryptfs.md")
+(set_up,) = printed("integrations/gocryptfs.md")
 host(set_up)
 host(f"echo {SECRET} before >/srv/shared/letter")
 cluster.run("key rotate hosts/db-1")

@@ -1,4 +1,4 @@
-"""docs/clients/mongodb.md as printed, with a MongoDB server."""
+"""docs/applications/aws-clients/mongodb.md as printed, with a MongoDB server."""
 
 from pathlib import Path
 
@@ -38,7 +38,7 @@ client.admin.command("fsync")
 
 
 cluster = begin()
-allow, program, first_run = printed("clients/mongodb.md")
+allow, program, first_run = printed("applications/aws-clients/mongodb.md")
 Path("db").mkdir()
 server = start_server()
 sh(allow)

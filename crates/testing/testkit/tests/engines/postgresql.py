@@ -1,4 +1,4 @@
-"""PostgreSQL on fscrypt, as docs/databases.md prints it, on two hosts with systemd."""
+"""PostgreSQL on fscrypt, as docs/integrations/databases.md prints it, on two hosts with systemd."""
 
 import shlex
 
@@ -50,7 +50,7 @@ def does_not_start(host, reason):
 
 
 cluster = begin(system)
-set_up, back_up, allow, restore = printed("databases.md", "## PostgreSQL")
+set_up, back_up, allow, restore = printed("integrations/databases.md", "## PostgreSQL")
 sh("truncate --size 256M disk.img; mkfs.ext4 -q -b 4096 -O encrypt disk.img")
 first = Host(cluster, "db-1", mount("disk"))
 first(set_up)

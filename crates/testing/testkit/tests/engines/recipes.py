@@ -1,4 +1,4 @@
-"""What the tests of docs/recipes.md share.
+"""What the tests of docs/integrations/overview.md share.
 
 Each test runs as root, in the environment of requirements.txt, with the path of `strongroom` in TEST_PROGRAM. It has
 namespaces of its own, so it can use fixed ports, reaches no other host, and leaves no process or mount behind.

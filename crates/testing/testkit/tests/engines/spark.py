@@ -1,4 +1,4 @@
-"""Spark, as docs/parquet.md prints it, with the class in examples/spark."""
+"""Spark, as docs/integrations/parquet.md prints it, with the class in examples/spark."""
 
 import json
 import os
@@ -38,7 +38,7 @@ def spread(app, path):
 
 
 cluster = begin()
-allow, lake, set_up, job, run = printed("parquet.md")
+allow, lake, set_up, job, run = printed("integrations/parquet.md")
 variables = run[: run.index("spark-submit")]
 os.environ.update(
     SPARK_HOME=str(Path(pyspark.__file__).parent),

@@ -1,4 +1,4 @@
-"""Version 2 of the AWS CLI: docs/clients/awscli.md as printed, and S3 with the first commands and the rights of docs/s3.md."""
+"""Version 2 of the AWS CLI: docs/applications/aws-clients/awscli.md as printed, and S3 with the first commands and the rights of docs/integrations/s3-gateway.md."""
 
 import json
 import os
@@ -7,7 +7,7 @@ from pathlib import Path
 
 from sandbox import blocks, fails, run, sh, strongroom
 
-EXAMPLE, PROFILE = blocks("clients/awscli.md", "sh")
+EXAMPLE, PROFILE = blocks("applications/aws-clients/awscli.md", "sh")
 # A call that is repeated would hide that it failed.
 os.environ["AWS_MAX_ATTEMPTS"] = "1"
 
@@ -22,7 +22,7 @@ def the_example_encrypts_and_decrypts():
     fails("SSL validation failed", sh, "unset AWS_CA_BUNDLE; aws kms list-keys")
     letter, identity = sh(EXAMPLE).split("\n", 1)
     assert letter == "hello", letter
-    identity, printed = json.loads(identity), json.loads(blocks("clients/awscli.md", "text")[0])
+    identity, printed = json.loads(identity), json.loads(blocks("applications/aws-clients/awscli.md", "text")[0])
     assert identity == printed | {"UserId": identity["UserId"]}, identity
 
 
@@ -41,7 +41,7 @@ def a_profile_replaces_the_variables():
 
 
 def the_gateway_stores_a_stream():
-    example = next(it for it in blocks("s3.md", "console") if "aws s3 mb s3://first" in it)
+    example = next(it for it in blocks("integrations/s3-gateway.md", "console") if "aws s3 mb s3://first" in it)
     said = sh("\n".join(re.findall(r"^\$ (.*aws s3 .*)", example, re.M)))
     assert said == "make_bucket: first\nhello\n", said
 
@@ -51,7 +51,7 @@ def as_shop(script):
 
 
 def files_go_through_the_gateway_with_the_printed_rights():
-    Path("policy.json").write_text(next(it for it in blocks("s3.md", "json") if "kms:ViaService" in it))
+    Path("policy.json").write_text(next(it for it in blocks("integrations/s3-gateway.md", "json") if "kms:ViaService" in it))
     sh("aws s3 mb s3://invoices; aws iam create-user --user-name shop; strongroom access-key create shop --env-out shop.env")
     fails("AccessDenied", as_shop, "aws s3 ls s3://invoices")
     sh("aws iam put-user-policy --user-name shop --policy-name invoices --policy-document file://policy.json")

@@ -1,4 +1,4 @@
-"""docs/calling-less.md: its programs as printed, its table by the audit log, and how long each cache outlives access.
+"""docs/applications/batches-and-caching.md: its programs as printed, its table by the audit log, and how long each cache outlives access.
 
 KMS is Strongroom; moto is only DynamoDB. The test sets the SDK's clock, so no entry expires early on a busy machine.
 """
@@ -21,7 +21,7 @@ from aws_encryption_sdk.exceptions import AWSEncryptionSDKClientError
 from sandbox import PATIENCE_SECONDS, blocks, fails, run, sh, start, strongroom, until
 
 ROOT = Path(__file__).resolve().parents[5]
-PAGE = "calling-less.md"
+PAGE = "applications/batches-and-caching.md"
 CACHING_MANAGER, HIERARCHICAL_KEYRING = blocks(PAGE, "python")
 MESSAGES = 100
 LIFETIME_SECONDS = 60

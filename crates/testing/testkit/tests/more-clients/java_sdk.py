@@ -1,4 +1,4 @@
-"""The AWS SDK for Java: docs/clients/java.md, and `Calls.java`.
+"""The AWS SDK for Java: docs/applications/aws-clients/java.md, and `Calls.java`.
 
 The SDK is not Maven's, but a shaded copy in a package of Amazon on PyPI. So imports get its prefix; nothing else of the page is changed.
 """
@@ -9,7 +9,7 @@ from pathlib import Path
 
 from sandbox import blocks, fails, run, sh, strongroom
 
-PAGE = "clients/java.md"
+PAGE = "applications/aws-clients/java.md"
 SDK = "software.amazon.awssdk"
 SHADED = f"smfs.shaded.{SDK}"
 JARS = [

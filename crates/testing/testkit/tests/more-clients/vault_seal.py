@@ -1,4 +1,4 @@
-"""Vault's `awskms` seal: docs/clients/openbao.md as printed, with the changes that the page names for Vault."""
+"""Vault's `awskms` seal: docs/applications/aws-clients/openbao.md as printed, with the changes that the page names for Vault."""
 
 import json
 import os
@@ -7,7 +7,7 @@ from pathlib import Path
 
 from sandbox import PATIENCE_SECONDS, blocks, fails, run, sh, strongroom, until
 
-PAGE = "clients/openbao.md"
+PAGE = "applications/aws-clients/openbao.md"
 CREATE, FIRST_START = (re.sub(r"\bbao\b", "vault", it).replace("BAO_", "VAULT_") for it in blocks(PAGE, "sh"))
 VARIABLES = FIRST_START.partition("mkdir")[0]
 SERVER = re.search(r"^vault server .*&$", FIRST_START, re.M)[0]

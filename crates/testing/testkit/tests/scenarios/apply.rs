@@ -6,7 +6,7 @@ use strongroom_testkit::{Cluster, fixture::CliRunner, free_address, server_binar
 
 use crate::programs::{block, serve};
 
-const PAGE: &str = include_str!("../../../../../docs/apply.md");
+const PAGE: &str = include_str!("../../../../../docs/deployment/apply.md");
 const SAME: &str = "Nothing to change.";
 
 /// Runs a command against a new development server with the fixed key of the page.

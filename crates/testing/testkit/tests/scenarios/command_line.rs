@@ -1,4 +1,4 @@
-//! The program as people and scripts use it: on three nodes, as in `docs/tour.md`, and as a
+//! The program as people and scripts use it: on three nodes, as in `docs/start/first-cluster.md`, and as a
 //! development server.
 
 mod algorithms;

@@ -1,5 +1,5 @@
 //! Key material that was created and wrapped by OpenSSL alone, with the exact commands of
-//! `docs/import.md`, is imported, used, lost and restored.
+//! `docs/applications/importing-keys.md`, is imported, used, lost and restored.
 
 use std::{collections::BTreeMap, fs, path::Path, process::Command, time::Duration};
 
@@ -19,9 +19,10 @@ const PATIENCE: Duration = Duration::from_mins(1);
 const DAY_SECONDS: i64 = 86_400;
 const WRAPPING: [KeySpec; 3] = [KeySpec::Rsa2048, KeySpec::Rsa3072, KeySpec::Rsa4096];
 
-/// The shell blocks in `docs/import.md`, by the names in the first line of each.
+/// The shell blocks in `docs/applications/importing-keys.md`, by the names in the first line of each.
 fn documented() -> BTreeMap<String, String> {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/import.md");
+    let page =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/applications/importing-keys.md");
     let page = fs::read_to_string(page).unwrap();
     let mut blocks = BTreeMap::new();
     for block in page.split("```sh\n").skip(1) {

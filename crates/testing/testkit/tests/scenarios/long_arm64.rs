@@ -11,7 +11,7 @@ use std::fs;
 use emulator::{Emulator, Processor, Trace};
 use strongroom_testkit::{Cluster, fixture::CliRunner};
 
-/// The locked memory that `docs/operations.md` asks for.
+/// The locked memory that `docs/operations/maintenance.md` asks for.
 const LOCKED_KIB_MAX: u64 = 8 * 1024;
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,4 +1,4 @@
-//! OpenTofu with Terraform's AWS provider, set up as `docs/clients/opentofu.md` says.
+//! OpenTofu with Terraform's AWS provider, set up as `docs/applications/aws-clients/opentofu.md` says.
 
 use std::{collections::BTreeSet, env, fs, process::Command};
 
@@ -12,7 +12,7 @@ use crate::{
     programs::{as_client, block},
 };
 
-const PAGE: &str = include_str!("../../../../../docs/clients/opentofu.md");
+const PAGE: &str = include_str!("../../../../../docs/applications/aws-clients/opentofu.md");
 const KEYS: &str = include_str!("../opentofu/keys.tf");
 
 /// A folder with a configuration.

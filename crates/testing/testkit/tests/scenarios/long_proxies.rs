@@ -10,8 +10,8 @@ use strongroom_testkit::{
 
 use crate::programs::{block, serve};
 
-const PAGE: &str = include_str!("../../../../../docs/proxies.md");
-const FRONT: &str = include_str!("../../../../../docs/front.md");
+const PAGE: &str = include_str!("../../../../../docs/deployment/proxies.md");
+const FRONT: &str = include_str!("../../../../../docs/deployment/front.md");
 
 /// Everything that callers do works at `kms` and `s3`.
 async fn serves(cluster: &Cluster, client: &AwsClient, kms: SocketAddr, s3: Option<SocketAddr>) {

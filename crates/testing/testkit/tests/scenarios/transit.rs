@@ -180,7 +180,7 @@ async fn a_name_opens_the_ciphertexts_of_its_earlier_keys() -> anyhow::Result<()
 async fn ceph_creates_uses_and_deletes_the_key_of_a_bucket() -> anyhow::Result<()> {
     let (site, root) = start("transit-ceph", 1).await;
     let command = "team create ceph --token-out ceph.token";
-    assert!(include_str!("../../../../../docs/ceph.md").contains(command));
+    assert!(include_str!("../../../../../docs/integrations/ceph.md").contains(command));
     site.shell().expect_output(command, 0, "");
     let ceph = client(&site, 1, std::fs::read_to_string(site.path("ceph.token"))?.trim());
     let name = "ceph.5c3b1f0e-7a52-4c1d-9d0b-2f6f0a8e4b77.4137.1";

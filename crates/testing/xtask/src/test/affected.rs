@@ -112,7 +112,7 @@ mod tests {
             affected("crates/clients/s3-gateway/src/listing.rs"),
             ["emulator", "engines", "more-clients", "s3", "upgrade"]
         );
-        assert_eq!(affected("docs/proxies.md"), ["proxies"]);
+        assert_eq!(affected("docs/deployment/proxies.md"), ["proxies"]);
         assert_eq!(
             affected("crates/testing/testkit/tests/scenarios/long_failover/partitions.rs"),
             ["failover"]

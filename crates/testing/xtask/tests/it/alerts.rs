@@ -81,12 +81,15 @@ fn every_alert_has_a_test_of_its_own_with_its_words() {
 #[test]
 fn every_alert_links_to_a_section_of_the_runbook() {
     let rules = fs::read_to_string(folder().join(RULES)).unwrap();
-    let runbook = fs::read_to_string(folder().join("../../docs/runbook.md")).unwrap();
+    let runbook = fs::read_to_string(folder().join("../../docs/operations/runbook.md")).unwrap();
     assert_eq!(names(&rules, "- alert: "), names(&runbook, "## "));
     for rule in rules.split("- alert: ").skip(1) {
         let alert = rule.lines().next().unwrap();
         assert!(
-            rule.contains(&format!("runbook_url: \"docs/runbook.md#{}\"", alert.to_lowercase())),
+            rule.contains(&format!(
+                "runbook_url: \"docs/operations/runbook.md#{}\"",
+                alert.to_lowercase()
+            )),
             "{alert}"
         );
     }

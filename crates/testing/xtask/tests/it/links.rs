@@ -43,7 +43,7 @@ fn every_link_leads_to_a_file_and_a_heading() {
         ".",
         "docs",
         "docs/adr",
-        "docs/clients",
+        "docs/applications/aws-clients",
         "docs/internals",
         "docs/reference",
         "benches",

@@ -121,7 +121,7 @@ impl RecordingClient {
         caller: &Caller,
         blob: &IssuedCiphertext,
     ) -> Result<(), RecordedCallError> {
-        // After the format, the algorithm and the key's id (docs/ciphertext.md).
+        // After the format, the algorithm and the key's id (docs/reference/ciphertext-format.md).
         let version = blob.bytes[18..22].iter().fold(0, |sum, byte| (sum << 8) | u64::from(*byte));
         let asked = EdnValue::map([
             ("key", blob.key.as_str().into()),

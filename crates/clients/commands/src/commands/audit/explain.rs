@@ -68,9 +68,9 @@ pub(super) async fn run(
         remedy: match Reason::of(&event.reason) {
             Reason::InvalidCiphertext => {
                 "No policy denied it. Compare the encryption context with that of the encryption. \
-                 If they are equal, docs/troubleshooting.md has the other causes."
+                 If they are equal, docs/applications/troubleshooting.md has the other causes."
             }
-            _ => "No policy denied it. docs/errors.md explains this reason.",
+            _ => "No policy denied it. docs/reference/errors.md explains this reason.",
         },
         grant: None,
     });

@@ -27,7 +27,7 @@ const ROWS_PER_KEY_MAX: usize = 200;
 #[command(group(ArgGroup::new("suspected").required(true).multiple(true)), after_help = "\
 The report also covers the users, roles, credentials and sessions that were created with the
 stolen credentials. The command changes nothing. Each option may be repeated. The exit code is 3
-if some events could not be searched. See docs/incident-response.md.
+if some events could not be searched. See docs/security/incident-response.md.
 
 Example:
   strongroom audit exposure --access-key AKIAIOSFODNN7EXAMPLE --since 2d")]
@@ -179,7 +179,7 @@ fn print_exposure_report(output: Output, report: &ExposureReport) -> anyhow::Res
     }
     output.print_text(if report.clean && !report.key_uses.is_empty() {
         "\nNo command is left to run.\nThe report is clean.\n\
-         The results of the key operations above stay exposed: see docs/incident-response.md, step 5."
+         The results of the key operations above stay exposed: see docs/security/incident-response.md, step 5."
     } else if report.clean {
         "\nNo command is left to run.\nThe report is clean."
     } else if !report.commands.is_empty() {

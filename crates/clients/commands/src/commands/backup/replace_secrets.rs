@@ -39,7 +39,7 @@ version. Restore the backup on clean machines with a new CA.
 
 The old backups are not changed. The root key is rebuilt from the shares in this process, so run
 it on a machine that you trust as much as a node. TMPDIR needs room for four times the size of
-the backup. See docs/compromise.md.
+the backup. See docs/security/compromised-node.md.
 
 Example:
   strongroom backup replace-secrets /mnt/backup --share-file share-1.txt --share-file share-2.txt \\
@@ -133,7 +133,7 @@ pub(crate) async fn run(
     eprintln!(
         "\nAny {threshold} of the {count} new shares open the new backup. Give each to its holder, and keep the old \
          shares and backups until `strongroom doctor` says otherwise.\n\
-         Next: start empty nodes with a new CA, and run `strongroom backup restore`. See docs/compromise.md."
+         Next: start empty nodes with a new CA, and run `strongroom backup restore`. See docs/security/compromised-node.md."
     );
     Ok(EXIT_SUCCESS)
 }

@@ -191,7 +191,7 @@ pub(super) async fn restore_cluster(
     eprintln!(
         "\nEvery node is sealed. Any {} of the {} shares of seal epoch {} unseal it.\n\
          Next: strongroom unseal\n\
-         Then repeat later revocations, and schedule backups again: see docs/disaster-recovery.md",
+         Then repeat later revocations, and schedule backups again: see docs/operations/disaster-recovery.md",
         restored.threshold, restored.shares, restored.seal_epoch
     );
     Ok(())

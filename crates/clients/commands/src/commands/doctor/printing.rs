@@ -152,7 +152,7 @@ fn passed_checks_line(report: &DoctorReport) -> Option<String> {
 /// production.
 fn production_conclusion(report: &DoctorReport) -> &'static str {
     if report.is_ready_for_production() {
-        "The production checks pass. docs/production.md lists what only you can check, such as a restore drill."
+        "The production checks pass. docs/deployment/production-checklist.md lists what only you can check, such as a restore drill."
     } else {
         "NOT READY FOR PRODUCTION. To keep a risk, run `strongroom doctor accept RISK --reason TEXT`."
     }

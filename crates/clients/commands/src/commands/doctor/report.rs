@@ -45,7 +45,7 @@ impl DoctorReport {
                 Ok(response) => findings.extend(named(response)),
                 Err(error) => {
                     let advice = "start or upgrade the node, or correct --address and --ca; take the address of a removed node \
-                                  out of your settings. A busy node needs a longer --timeout. If it is lost, see docs/disaster-recovery.md";
+                                  out of your settings. A busy node needs a longer --timeout. If it is lost, see docs/operations/disaster-recovery.md";
                     let address = node.address().to_string();
                     let finding = match strongroom_net::resolve(&address).await {
                         Ok(_) => nodes_finding(error.message().to_owned(), advice),
@@ -143,7 +143,7 @@ fn correct_advice_of_empty_nodes(nodes: &[&DiagnoseResponse], findings: &mut [(S
             finding.advice = format!(
                 "other nodes have a cluster, so don't run `init`. Is this node's data volume mounted? If \
                  not, stop the node, mount it, and start again. If the data is really lost, run \
-                 `strongroom cluster replace {} --invitation FILE`. For a new node, see docs/members.md",
+                 `strongroom cluster replace {} --invitation FILE`. For a new node, see docs/operations/members.md",
                 node.node_id
             );
         }

@@ -46,7 +46,7 @@ Examples:
     Import(ImportArgs),
     /// Get a wrapping key and an import token, to wrap key material offline
     #[command(after_help = "\
-The wrapping key and the import token are valid for one import within 24 hours. docs/import.md
+The wrapping key and the import token are valid for one import within 24 hours. docs/applications/importing-keys.md
 shows how to wrap key material with OpenSSL.
 
 Example:

@@ -32,7 +32,7 @@ const PRODUCT_SETTINGS: &str = include_str!("settings.txt");
 #[derive(Args)]
 #[command(after_help = "\
 Clients that share keys, such as the members of a replica set, use the same name. The nodes need
-listen.kmip in their configuration (docs/kmip.md).
+listen.kmip in their configuration (docs/integrations/kmip.md).
 
 Example:
   strongroom kmip create-client orders-db --product pg-tde --dir pki --out orders-db")]
@@ -167,7 +167,9 @@ pub(super) async fn create_kmip_client(
         }));
     }
     if let Some(warning) = args.product.warning() {
-        eprintln!("warning: {warning} (docs/kmip.md#does-the-client-check-the-server)");
+        eprintln!(
+            "warning: {warning} (docs/integrations/kmip.md#does-the-client-check-the-server)"
+        );
     }
     eprintln!(
         "Copy {} to the client's machine, for its account only. Its settings:\n",

@@ -7,7 +7,7 @@ use crate::times::time_text;
 /// What a share holder is told when the new shares come into force.
 pub(super) const PROTECTION_NOTE: &str = "The earlier shares are locked out once `strongroom status` \
     says that the rekey is finished, in about 36 hours. They still open the earlier backups. If \
-    somebody may have had enough of them AND a backup, a rekey is not enough: see docs/leaks.md.";
+    somebody may have had enough of them AND a backup, a rekey is not enough: see docs/security/after-a-leak.md.";
 
 /// Returns the lines of `strongroom status` about the latest rekey, if there was one.
 pub(in crate::commands) fn progress_lines(statuses: &[&NodeStatusResponse]) -> Vec<String> {

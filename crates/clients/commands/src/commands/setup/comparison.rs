@@ -151,7 +151,9 @@ impl InstallComparison {
         }));
         for host in wanted.iter().filter(|host| present.iter().all(|(other, _)| other != *host)) {
             self.add(
-                format!("{host} is no member. Invite it, and go on as in docs/members.md:"),
+                format!(
+                    "{host} is no member. Invite it, and go on as in docs/operations/members.md:"
+                ),
                 format!(
                     "strongroom cluster add --invitation {}",
                     word(&format!("{host}.invitation"))

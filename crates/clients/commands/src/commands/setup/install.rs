@@ -33,7 +33,8 @@ impl Install {
     /// Returns the table of a file from which a cluster can be set up.
     pub(super) fn of(file: &File) -> anyhow::Result<Self> {
         let table = file.install.clone();
-        let install = Self(table.context("the file has no table [install]: see docs/install.md")?);
+        let install =
+            Self(table.context("the file has no table [install]: see docs/deployment/install.md")?);
         install.check()?;
         let is_trial = install.addresses().iter().all(|address| is_loopback_address(address));
         ensure!(

@@ -28,7 +28,7 @@ const REVOCATION_LIST_BYTES_MAX: usize = 16 << 20;
 #[derive(Args)]
 #[command(after_help = "\
 This works offline. A revocation takes effect on each server that uses the list as its
-RevokedKeys (docs/ssh.md).
+RevokedKeys (docs/integrations/ssh.md).
 
 Examples:
   strongroom ssh revoke --krl revoked.krl --in id_ed25519-cert.pub

@@ -27,7 +27,7 @@ pub(crate) enum TlsCommand {
 #[derive(Args)]
 #[command(after_help = "\
 The CA's private key is stored in DIR without protection: anyone who can read it can impersonate
-any node or operator. In production, keep it offline (docs/install.md). A CA of your own must issue
+any node or operator. In production, keep it offline (docs/deployment/install.md). A CA of your own must issue
 certificates with these identities as URI names:
   strongroom://cluster/CLUSTER-ID/node/NODE-ID
   strongroom://cluster/CLUSTER-ID/operator/NAME

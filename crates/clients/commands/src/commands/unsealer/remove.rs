@@ -50,7 +50,7 @@ pub(super) async fn run(session: &CommandSession, name: &str, yes: bool) -> anyh
         Some(shares_warning) => eprintln!("Keep its key for now: {shares_warning}."),
         None => eprintln!(
             "To end that, destroy its key. If you can't, or it has leaked: replace the shares, and destroy \
-             the older backups, as docs/leaks.md describes."
+             the older backups, as docs/security/after-a-leak.md describes."
         ),
     }
     print_json_or_text(

@@ -121,7 +121,7 @@ fn revocation_from_pem(core: &NodeCore, text: &str) -> Result<RevocationChange, 
     }
     if let CertificateRole::Node(node) = summary.identity.role {
         return Err(format!(
-            "belongs to node {node}: remove or replace that member instead (docs/members.md)"
+            "belongs to node {node}: remove or replace that member instead (docs/operations/members.md)"
         ));
     }
     let described = CallerCertificate {

@@ -2,15 +2,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{register::Description, *};
 
-const TABLE: &str = include_str!("../../../../../../docs/metrics.md");
+const TABLE: &str = include_str!("../../../../../../docs/reference/metrics.md");
 const ALERTS: &str = include_str!("../../../../../../deploy/prometheus/strongroom-alerts.yml");
 const OPERATIONS: &str = concat!(
-    include_str!("../../../../../../docs/operations.md"),
-    include_str!("../../../../../../docs/ceremony.md"),
-    include_str!("../../../../../../docs/failures.md"),
-    include_str!("../../../../../../docs/health.md"),
+    include_str!("../../../../../../docs/operations/maintenance.md"),
+    include_str!("../../../../../../docs/operations/ceremonies.md"),
+    include_str!("../../../../../../docs/operations/failures.md"),
+    include_str!("../../../../../../docs/operations/health-checks.md"),
 );
-const THREAT_MODEL: &str = include_str!("../../../../../../docs/threat-model.md");
+const THREAT_MODEL: &str = include_str!("../../../../../../docs/security/threat-model.md");
 
 /// A line of the table.
 #[derive(Debug)]
@@ -86,9 +86,12 @@ fn what_is_exported_is_what_the_table_says() {
     let distinct: BTreeSet<Description> = documented.iter().cloned().collect();
     assert_eq!(distinct.len(), documented.len(), "a metric stands there twice");
     let undocumented: Vec<_> = exported.difference(&distinct).collect();
-    assert!(undocumented.is_empty(), "exported, and not so in docs/metrics.md: {undocumented:#?}");
+    assert!(
+        undocumented.is_empty(),
+        "exported, and not so in docs/reference/metrics.md: {undocumented:#?}"
+    );
     let absent: Vec<_> = distinct.difference(&exported).collect();
-    assert!(absent.is_empty(), "in docs/metrics.md, and not exported so: {absent:#?}");
+    assert!(absent.is_empty(), "in docs/reference/metrics.md, and not exported so: {absent:#?}");
 }
 
 /// Prometheus, "Metric and label naming": base units as suffixes, `_total` for

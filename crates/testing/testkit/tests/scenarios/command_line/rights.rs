@@ -1,4 +1,4 @@
-//! Policies, key policies and grants, as in `docs/policies.md`.
+//! Policies, key policies and grants, as in `docs/security/policies.md`.
 
 use super::{
     ADMINISTRATOR,

@@ -1,4 +1,4 @@
-//! The commands of `docs/tour.md`, run exactly as printed there, with their output.
+//! The commands of `docs/start/first-cluster.md`, run exactly as printed there, with their output.
 
 use std::{
     fs,
@@ -35,7 +35,7 @@ struct Step {
 
 /// The commands of all `console` blocks, in order.
 fn documented() -> Vec<Step> {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/tour.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/start/first-cluster.md");
     let page = fs::read_to_string(page).unwrap();
     let blocks = page.split("```console\n").skip(1).map(|rest| rest.split("```").next().unwrap());
     let mut steps: Vec<Step> = Vec::new();

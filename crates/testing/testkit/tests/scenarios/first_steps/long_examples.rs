@@ -10,8 +10,8 @@ use super::Terminal;
 use crate::programs::Programs;
 
 const README: &str = include_str!("../../../../../../README.md");
-const QUICKSTART: &str = include_str!("../../../../../../docs/quickstart.md");
-const EXAMPLES: &str = include_str!("../../../../../../docs/examples.md");
+const QUICKSTART: &str = include_str!("../../../../../../docs/start/quickstart.md");
+const EXAMPLES: &str = include_str!("../../../../../../docs/start/examples.md");
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../examples");
 const CACHE: &str = env!("CARGO_TARGET_TMPDIR");
 

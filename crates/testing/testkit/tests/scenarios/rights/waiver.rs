@@ -18,7 +18,7 @@ fn block_after<'a>(page: &'a str, words: &str, language: &str) -> &'a str {
 
 /// Returns the statements of the manual's policy for an application that signs up tenants.
 fn statements_of_manual() -> Vec<Value> {
-    let page = include_str!("../../../../../../docs/policies.md");
+    let page = include_str!("../../../../../../docs/security/policies.md");
     let policy = block_after(page, "## Let an application manage its own keys", "json");
     serde_json::from_value(serde_json::from_str::<Value>(policy).unwrap()["Statement"].take())
         .unwrap()
@@ -112,7 +112,7 @@ async fn the_recipe_for_ceph_works_under_the_rule() -> anyhow::Result<()> {
     assert!(status >= 400 && body.to_string().contains(WAITS), "{status} {body}");
     site.shell().expect_output("approval reject --author ceph-lead", 0, "rejected: 1");
 
-    let page = include_str!("../../../../../../docs/ceph.md");
+    let page = include_str!("../../../../../../docs/integrations/ceph.md");
     site.write("ceph-keys.json", block_after(page, "`ceph-keys.json`", "json"));
     for line in block_after(page, "`ceph-keys.json`", "console").lines() {
         site.run_with_approval(line.strip_prefix("$ strongroom ").unwrap()).await;

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use strongroom_testkit::{Cluster, ExplainFailure as _, Node, wait};
 
 const PATIENCE: Duration = Duration::from_secs(30);
-const TABLE: &str = include_str!("../../../../../../docs/metrics.md");
+const TABLE: &str = include_str!("../../../../../../docs/reference/metrics.md");
 
 /// Waits until the series of `node` have these values.
 async fn wait_values(node: &Node, wanted: &[(&str, Option<f64>)]) {

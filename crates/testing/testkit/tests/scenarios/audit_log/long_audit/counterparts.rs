@@ -7,7 +7,7 @@ use strongroom_testkit::{TestIdentity, free_address, python, skip_if_alone, skip
 use super::*;
 use crate::programs::{block, serve};
 
-const PAGE: &str = include_str!("../../../../../../../docs/audit.md");
+const PAGE: &str = include_str!("../../../../../../../docs/security/audit-log.md");
 const TEXT: &str = "=\"a\"\n<110>1 \u{2028}ä🔑";
 
 fn source() -> PathBuf {

@@ -1,8 +1,8 @@
-//! `docs/incident-response.md`, as it is printed.
+//! `docs/security/incident-response.md`, as it is printed.
 
 use super::*;
 
-const PAGE: &str = include_str!("../../../../../../../docs/incident-response.md");
+const PAGE: &str = include_str!("../../../../../../../docs/security/incident-response.md");
 
 /// Runs the commands of a section in a shell, as the first of two administrators. The other one approves
 /// what a command waits for. Returns what each command has printed.

@@ -1,4 +1,4 @@
-//! `docs/compromise.md`, as it is printed, while a test plays the attacker.
+//! `docs/security/compromised-node.md`, as it is printed, while a test plays the attacker.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use crate::{
     web_identities::Key,
 };
 
-const PAGE: &str = include_str!("../../../../../../../docs/compromise.md");
+const PAGE: &str = include_str!("../../../../../../../docs/security/compromised-node.md");
 const PROVIDER: &str = "https://id.example.com";
 const STORE_KEY: &str = "AKIAEXPOSEDSTOREKEY0";
 

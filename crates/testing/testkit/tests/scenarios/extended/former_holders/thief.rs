@@ -1,4 +1,4 @@
-//! The holders of replaced shares, who attack files by the steps of `docs/seal-protocol.md`.
+//! The holders of replaced shares, who attack files by the steps of `docs/internals/seal-protocol.md`.
 //!
 //! Only combining the shares uses the product's code. The thief searches raw bytes, so it also finds
 //! what RocksDB would no longer return.

@@ -6,7 +6,7 @@ use strongroom_testkit::{python, skip_if_alone, skip_without};
 
 use super::{CACHE, SOURCES, Terminal, transcript};
 
-const PAGE: &str = include_str!("../../../../../../../docs/tenant-keys.md");
+const PAGE: &str = include_str!("../../../../../../../docs/applications/tenant-keys.md");
 
 /// What the page claims about the service, before a tenant leaves.
 const CLAIMS: &str = r#"$ test $(grep -c '"GenerateDataKey"' acme.csv) = 1

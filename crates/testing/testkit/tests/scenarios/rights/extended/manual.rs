@@ -1,4 +1,4 @@
-//! Each policy about keys in `docs/policies.md` decides real requests as the page says: with symmetric keys and with
+//! Each policy about keys in `docs/security/policies.md` decides real requests as the page says: with symmetric keys and with
 //! key pairs. The simulator says the same.
 
 use std::path::Path;
@@ -195,9 +195,10 @@ impl Example<'_> {
 #[tokio::test(flavor = "multi_thread")]
 async fn each_policy_of_the_manual_decides_as_it_says_about_symmetric_keys_and_key_pairs() {
     let site = Site::new("manual").await;
-    let page =
-        fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/policies.md"))
-            .unwrap();
+    let page = fs::read_to_string(
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/security/policies.md"),
+    )
+    .unwrap();
     let examples = examples(&page);
     assert!(examples.len() > 25, "{}", examples.len());
     let all = examples.iter().flat_map(|example| KINDS.map(|kind| (example, kind))).enumerate();

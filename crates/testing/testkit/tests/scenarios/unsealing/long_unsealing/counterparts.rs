@@ -10,7 +10,7 @@ use super::{
 };
 use crate::programs::{block, serve};
 
-const PAGE: &str = include_str!("../../../../../../../docs/unsealing.md");
+const PAGE: &str = include_str!("../../../../../../../docs/operations/auto-unseal.md");
 const MODULE: &str = "/usr/lib/softhsm/libsofthsm2.so";
 /// A test vector.
 const PIN: &str = "pin-of-the-tests";
