@@ -509,6 +509,7 @@ pub struct ApprovalsView {
 /// A pending change with its steps. Deliberately not `Debug`.
 pub struct PendingChangeView {
     pub id: ChangeId,
+    /// The change. It has an approver only while the approval counts.
     pub change: PendingChange,
     /// The steps of a plan, or else the change's request if that is stored.
     pub steps: Vec<PendingStep>,
@@ -528,11 +529,10 @@ pub fn pending_changes(
             let change = reader.find::<PendingChange>(RowId::change(id))?;
             if let Some(change) = change.filter(|_| *expires > ctx.latest_time()) {
                 let steps = steps::read_steps(&mut reader, id, &change)?;
-                changes.push(PendingChangeView {
-                    id,
-                    change: PendingChange::clone(&change),
-                    steps,
-                });
+                // The row keeps an approval that no longer counts. Such a change waits again.
+                let approver = valid_approver(&mut reader, &change)?;
+                let change = PendingChange { approver, ..PendingChange::clone(&change) };
+                changes.push(PendingChangeView { id, change, steps });
             }
         }
         changes.sort_by_key(|view| (view.change.expires, view.id));
