@@ -1,20 +1,23 @@
-//! Links in the manual lead somewhere, and each page can be found.
+//! Links in the manual lead somewhere, each page can be found, and the pages that programs and
+//! example files name exist.
 
 use std::{
     fs,
     path::{Path, PathBuf},
+    process::Command,
 };
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..").canonicalize().unwrap()
 }
 
-fn pages(folder: &str) -> Vec<PathBuf> {
-    let files = fs::read_dir(root().join(folder)).unwrap().map(|entry| entry.unwrap().path());
-    let pages: Vec<_> =
-        files.filter(|path| path.extension().is_some_and(|it| it == "md")).collect();
-    assert!(!pages.is_empty(), "{folder} has no page");
-    pages
+/// The files in git that match these pathspecs, relative to the root.
+fn tracked(pathspecs: &[&str]) -> Vec<String> {
+    let mut git = Command::new("git");
+    let listed = git.current_dir(root()).args(["ls-files", "--"]).args(pathspecs).output().unwrap();
+    let files = String::from_utf8(listed.stdout).unwrap();
+    assert!(listed.status.success() && !files.is_empty(), "git lists nothing for {pathspecs:?}");
+    files.lines().map(str::to_owned).collect()
 }
 
 /// Without blocks of code.
@@ -39,19 +42,7 @@ fn exists(page: &Path, anchor: &str) -> bool {
 #[test]
 fn every_link_leads_to_a_file_and_a_heading() {
     let (mut dead, mut count) = (Vec::new(), 0);
-    for page in [
-        ".",
-        "docs",
-        "docs/adr",
-        "docs/applications/aws-clients",
-        "docs/internals",
-        "docs/reference",
-        "benches",
-        "jepsen",
-    ]
-    .into_iter()
-    .flat_map(pages)
-    {
+    for page in tracked(&["*.md"]).iter().map(|page| root().join(page)) {
         let text = prose(&page);
         let links = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
         for link in links.filter(|link| !link.contains("://")) {
@@ -67,26 +58,49 @@ fn every_link_leads_to_a_file_and_a_heading() {
 }
 
 #[test]
-fn every_page_and_decision_is_in_its_index() {
-    for folder in ["docs", "docs/adr", "docs/internals"] {
-        let index = prose(&root().join(folder).join("README.md"));
-        for page in pages(folder) {
-            let name = page.file_name().unwrap().to_str().unwrap();
-            assert!(
-                name == "README.md" || index.contains(&format!("]({name})")),
-                "{folder}/README.md lacks {name}"
-            );
-        }
+fn every_page_is_in_the_index_of_its_folder_or_in_that_folders_section_of_the_manual() {
+    let manual = prose(&root().join("docs/README.md"));
+    let sections: Vec<_> = manual.split("\n## ").skip(1).collect();
+    for page in tracked(&["docs/*.md", ":!docs/README.md"]) {
+        let path = page.strip_prefix("docs/").unwrap();
+        let (folder, _) = path.split_once('/').unwrap_or_else(|| panic!("{page} is in no folder"));
+        let row = format!("]({folder}/");
+        let has_row = |section: &&&str| {
+            section
+                .lines()
+                .any(|line| line.split('|').nth(1).is_some_and(|cell| cell.contains(&row)))
+        };
+        let own: Vec<_> = sections.iter().filter(has_row).collect();
+        assert_eq!(own.len(), 1, "docs/README.md must have one section for the folder {folder}");
+
+        let index = root().join(&page).with_file_name("README.md");
+        let name = path.rsplit('/').next().unwrap();
+        let in_own_index = index.exists() && prose(&index).contains(&format!("]({name})"));
+        assert!(in_own_index || own[0].contains(&format!("]({path})")), "no index has {page}");
     }
 }
 
+/// Finds the paths of the manual in a text, such as `docs/README.md`, each with its anchor.
+fn manual_paths(text: &str) -> impl Iterator<Item = (&str, &str)> {
+    let words = text.split(|char: char| !char.is_alphanumeric() && !"/-_.#".contains(char));
+    let paths = words.filter_map(|word| Some(word[word.find("docs/")?..].trim_end_matches('.')));
+    let paths = paths.map(|path| path.split_once('#').unwrap_or((path, "")));
+    paths.filter(|(page, _)| Path::new(page).extension().is_some_and(|ending| ending == "md"))
+}
+
+/// Reads all files instead of running commands, so it also covers messages that are hard to cause.
 #[test]
-fn every_page_that_a_released_program_names_still_exists() {
-    let lines = include_str!("../../testdata/released-links.txt").lines();
-    let links: Vec<_> = lines.filter(|line| !line.starts_with('#')).collect();
-    assert!(!links.is_empty());
-    for link in links {
-        let (page, anchor) = link.split_once('#').unwrap_or((link, ""));
-        assert!(exists(&root().join(page), anchor), "{link}");
+fn every_page_that_a_program_an_alert_or_an_example_names_exists() {
+    let (mut dead, mut count) = (Vec::new(), 0);
+    // The changelog says where pages have moved from.
+    for file in tracked(&[".", ":!CHANGELOG.md"]) {
+        let content = fs::read(root().join(&file)).unwrap_or_default();
+        for (page, anchor) in manual_paths(&String::from_utf8_lossy(&content)) {
+            if !exists(&root().join(page), anchor) {
+                dead.push(format!("{file}: {page}#{anchor}"));
+            }
+            count += 1;
+        }
     }
+    assert!(count > 300 && dead.is_empty(), "of {count}: {dead:#?}");
 }
