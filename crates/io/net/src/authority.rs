@@ -56,7 +56,7 @@ impl ClusterCa {
         Self { cluster, not_after, issuer }
     }
 
-    /// Loads a CA from a certificate that [`DevelopmentCa`](crate::DevelopmentCa) created and its
+    /// Loads a CA from a certificate that [`CaDirectory`](crate::CaDirectory) created and its
     /// key, both in DER.
     pub fn open(certificate: &[u8], key: &[u8]) -> Result<Self, AuthorityError> {
         let key = KeyPair::try_from(key).map_err(|_| AuthorityError::KeyMismatch)?;

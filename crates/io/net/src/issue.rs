@@ -55,8 +55,8 @@ pub enum CertificateIssueError {
     #[error("can't use {}", path.display())]
     Pem { path: PathBuf, source: PemError },
     /// The directory's CA was not created by this module.
-    #[error("{} is not the certificate of a development CA", path.display())]
-    NotDevelopmentCa { path: PathBuf },
+    #[error("{} is not the certificate of a CA that Strongroom created", path.display())]
+    NotClusterCa { path: PathBuf },
     /// The CA has expired, so every certificate that it issued would be expired too.
     #[error("the CA in {} expired on {}: create a new one", path.display(), format_date(*ended))]
     CaExpired {
@@ -160,13 +160,13 @@ impl IssuedFiles {
 
 /// A cluster's CA that is stored in a directory, as `ca.pem` and `ca-key.pem`, and writes the
 /// certificates that it issues to files.
-pub struct DevelopmentCa {
+pub struct CaDirectory {
     certificate_path: PathBuf,
     /// The CA's name and private key in memory, which sign the certificates.
     authority: ClusterCa,
 }
 
-impl DevelopmentCa {
+impl CaDirectory {
     /// Creates the CA of `cluster` in `directory`, which is created if necessary.
     ///
     /// # Errors
@@ -177,8 +177,7 @@ impl DevelopmentCa {
         cluster: ClusterId,
         validity: ValidityPeriod,
     ) -> Result<Self, CertificateIssueError> {
-        let mut params =
-            base_certificate_params(&format!("Strongroom development CA of {cluster}"), validity)?;
+        let mut params = base_certificate_params(&format!("Strongroom CA of {cluster}"), validity)?;
         let (_, not_after) = validity.unix_seconds()?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
@@ -195,7 +194,7 @@ impl DevelopmentCa {
         Ok(Self { certificate_path: files.cert, authority })
     }
 
-    /// Loads the CA that [`DevelopmentCa::create`] created in `directory`.
+    /// Loads the CA that [`CaDirectory::create`] created in `directory`.
     ///
     /// # Errors
     ///
@@ -214,7 +213,7 @@ impl DevelopmentCa {
         let key = pem::private_key(&read(&key_path)?).map_err(|error| refused(&key_path, error))?;
         let authority = ClusterCa::open(&der[0], &key).map_err(|error| match error {
             AuthorityError::NotClusterCa => {
-                CertificateIssueError::NotDevelopmentCa { path: certificate_path.clone() }
+                CertificateIssueError::NotClusterCa { path: certificate_path.clone() }
             }
             AuthorityError::KeyMismatch => CertificateIssueError::KeyMismatch { path: key_path },
             AuthorityError::Expired(ended) => {
@@ -294,7 +293,7 @@ impl DevelopmentCa {
     }
 
     /// Issues a certificate for any identity, even one of another cluster. The files are named as
-    /// by [`DevelopmentCa::issue_node`] and its siblings.
+    /// by [`CaDirectory::issue_node`] and its siblings.
     pub fn issue(
         &self,
         directory: &Path,

@@ -13,7 +13,7 @@
 //! | [`drain_request_body`] | keeps the connection open when a request on it is refused |
 //! | [`RequestSlots`] | limits the streams that any caller may open |
 //! | [`WebCertificate`] | the certificate of an ordinary HTTPS server, such as the S3 gateway |
-//! | [`DevelopmentCa`] | issues certificates for trials, tests and small installations |
+//! | [`CaDirectory`] | a cluster's CA in a directory, which issues certificates |
 //! | [`ClusterCa`], [`SigningRequest`] | issues certificates for keys that never leave their machine |
 //!
 //! Neither nodes nor the client trust host names or addresses: the identity is the URI in the
@@ -63,7 +63,7 @@ pub use credentials::{CertificateLoadError, TlsCredentials, TlsPaths, last_expir
 pub use drain::drain_request_body;
 pub use gather::CoalescingStream;
 pub use handshake::HandshakeError;
-pub use issue::{CertificateIssueError, DevelopmentCa, HostNames, IssuedFiles, ValidityPeriod};
+pub use issue::{CaDirectory, CertificateIssueError, HostNames, IssuedFiles, ValidityPeriod};
 pub use listen::listen;
 pub use request_slots::{RequestSlot, RequestSlots};
 pub use resolve::{DnsError, resolve};

@@ -177,7 +177,7 @@ mod tests {
     use strongroom_files::pem;
 
     use super::*;
-    use crate::{AuthorityError, ClusterCa, DevelopmentCa, PeerIdentity, ValidityPeriod};
+    use crate::{AuthorityError, CaDirectory, ClusterCa, PeerIdentity, ValidityPeriod};
 
     fn names() -> HostNames {
         HostNames {
@@ -190,7 +190,7 @@ mod tests {
     fn the_keys_of_a_ca_and_of_a_request_are_on_the_curve_p256() {
         let folder = tempfile::tempdir().unwrap();
         let valid = ValidityPeriod::days(SystemTime::now(), 1);
-        DevelopmentCa::create(folder.path(), ClusterId::from_random([7; 16]), valid).unwrap();
+        CaDirectory::create(folder.path(), ClusterId::from_random([7; 16]), valid).unwrap();
         let of_ca = std::fs::read_to_string(folder.path().join("ca-key.pem")).unwrap();
         for key in [KeyPair::from_pem(&of_ca).unwrap(), CertificateKey::generate().unwrap().0] {
             assert_eq!(key.algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256);
@@ -202,7 +202,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let cluster = ClusterId::from_random([7; 16]);
         let valid = ValidityPeriod::days(SystemTime::now(), 100);
-        DevelopmentCa::create(folder.path(), cluster, valid).unwrap();
+        CaDirectory::create(folder.path(), cluster, valid).unwrap();
         let read = |name: &str| std::fs::read(folder.path().join(name)).unwrap();
         let certificate = pem::certificates(&read("ca.pem")).unwrap().remove(0);
         let key = pem::private_key(&read("ca-key.pem")).unwrap();

@@ -22,8 +22,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
 use crate::{
-    CertStore, CertificateRole, DevelopmentCa, HandshakeError, HostNames, IssuedFiles,
-    ListenerKind, PeerIdentity, TlsConnection, TlsPaths, ValidityPeriod,
+    CaDirectory, CertStore, CertificateRole, HandshakeError, HostNames, IssuedFiles, ListenerKind,
+    PeerIdentity, TlsConnection, TlsPaths, ValidityPeriod,
     acceptor::perform_handshake,
     handshake::{ALPN_HTTP2, crypto_provider},
     stats::{AcceptorStats, OpenConnectionGuard},
@@ -58,7 +58,7 @@ pub(crate) fn not_yet_valid() -> ValidityPeriod {
 
 /// A CA in its own directory.
 pub(crate) struct Pki {
-    pub(crate) ca: DevelopmentCa,
+    pub(crate) ca: CaDirectory,
     pub(crate) dir: TempDir,
 }
 
@@ -69,7 +69,7 @@ impl Pki {
 
     pub(crate) fn lasting(cluster: ClusterId, validity: ValidityPeriod) -> Self {
         let dir = TempDir::new().unwrap();
-        let ca = DevelopmentCa::create(dir.path(), cluster, validity).unwrap();
+        let ca = CaDirectory::create(dir.path(), cluster, validity).unwrap();
         Self { ca, dir }
     }
 

@@ -11,7 +11,7 @@ use std::{
 use anyhow::Context as _;
 use parking_lot::Mutex;
 use strongroom_base::{ClusterId, NodeId};
-use strongroom_net::{CertStore, DevelopmentCa, HostNames, IssuedFiles, TlsPaths, ValidityPeriod};
+use strongroom_net::{CaDirectory, CertStore, HostNames, IssuedFiles, TlsPaths, ValidityPeriod};
 
 /// The identity in a test certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,9 +28,9 @@ pub enum TestIdentity {
     Front(u64),
 }
 
-/// The development CA of one test cluster, and the certificates that it has issued.
+/// The CA of one test cluster, and the certificates that it has issued.
 pub struct TestPki {
-    ca: DevelopmentCa,
+    ca: CaDirectory,
     folder: PathBuf,
     stores: Mutex<BTreeMap<TestIdentity, Arc<CertStore>>>,
 }
@@ -45,7 +45,7 @@ impl TestPki {
         valid_days: u32,
     ) -> anyhow::Result<Self> {
         let ca =
-            DevelopmentCa::create(folder, cluster, days(valid_days.max(ValidityPeriod::CA_DAYS)))?;
+            CaDirectory::create(folder, cluster, days(valid_days.max(ValidityPeriod::CA_DAYS)))?;
         for (member, address) in members {
             let names = HostNames { ips: vec![address], ..loopback_names() };
             ca.issue_node(folder, NodeId::new(member)?, &names, days(valid_days))?;

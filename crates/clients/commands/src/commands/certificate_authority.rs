@@ -10,7 +10,7 @@ use strongroom_client::proto::{
     GetCertificateAuthorityRequest, ReissueNodeCertificatesRequest,
     RemoveCertificateAuthorityRequest, SetCertificateAuthorityRequest,
 };
-use strongroom_net::DevelopmentCa;
+use strongroom_net::CaDirectory;
 
 use crate::{
     commands::EXIT_SUCCESS,
@@ -60,7 +60,7 @@ pub(crate) async fn run(command: &CaCommand, session: &CommandSession) -> anyhow
         CaCommand::Reissue => return reissue_node_certificates(session).await,
         CaCommand::Adopt { dir } => {
             // Load the CA locally first, so that an error names the faulty file.
-            let ca = DevelopmentCa::load(dir)?;
+            let ca = CaDirectory::load(dir)?;
             let certificate = String::from_utf8(files::read_pem(ca.cert_path())?)?;
             let private_key = files::read_secret_text(&dir.join("ca-key.pem"))?;
             let set = on_first_available_node(&session.client, |node| {

@@ -45,7 +45,7 @@ async fn an_ended_ca_beside_a_valid_one_is_not_trusted() {
     let roots = Arc::clone(store.current().roots());
     assert_eq!((roots.expired_count(now()), roots.all().len()), (1, 2));
 
-    // The certificate itself is valid, but no development CA would issue it.
+    // The certificate itself is valid, but no CA of Strongroom would issue it.
     let client_auth = [ExtendedKeyUsagePurpose::ClientAuth];
     let files = ended.issue_odd(&[pki.node_identity(2).to_string()], &client_auth);
     let refused = handshake_at_server(&store, ListenerKind::Peer, &Client::with(&files)).await;

@@ -28,7 +28,7 @@ fn nothing_is_overwritten() {
     let pki = Pki::new(cluster(1));
     let dir = pki.dir.path();
     let before = fs::read(dir.join(CA_KEY_FILE)).unwrap();
-    let again = DevelopmentCa::create(dir, cluster(2), valid()).err().unwrap();
+    let again = CaDirectory::create(dir, cluster(2), valid()).err().unwrap();
     assert_matches!(again, CertificateIssueError::Exists { .. });
     assert_eq!(fs::read(dir.join(CA_KEY_FILE)).unwrap(), before);
 
@@ -71,12 +71,12 @@ fn a_validity_that_ends_before_it_begins_or_leaves_the_calendar_is_refused() {
 #[test]
 fn a_ca_that_has_ended_issues_nothing_and_is_not_opened() {
     let dir = TempDir::new().unwrap();
-    let ca = DevelopmentCa::create(dir.path(), cluster(1), expired()).unwrap();
+    let ca = CaDirectory::create(dir.path(), cluster(1), expired()).unwrap();
     let before = entries(dir.path());
     let refusals = [
         ca.issue_client(dir.path(), "app", valid()).err().unwrap(),
         ca.issue_client(dir.path(), "app", expired()).err().unwrap(),
-        DevelopmentCa::load(dir.path()).err().unwrap(),
+        CaDirectory::load(dir.path()).err().unwrap(),
     ];
     for error in refusals {
         let CertificateIssueError::CaExpired { path, ended } = &error else { panic!("{error:?}") };
@@ -84,6 +84,15 @@ fn a_ca_that_has_ended_issues_nothing_and_is_not_opened() {
         assert!(error.to_string().contains(&format_date(*ended)), "{error}");
     }
     assert_eq!(entries(dir.path()), before);
+}
+
+#[test]
+fn a_ca_is_named_after_its_cluster_alone() {
+    let dir = TempDir::new().unwrap();
+    let ca = CaDirectory::create(dir.path(), cluster(1), valid()).unwrap();
+    let der = CertificateDer::from_pem_file(ca.cert_path()).unwrap();
+    let (_, parsed) = X509Certificate::from_der(&der).unwrap();
+    assert_eq!(parsed.subject().to_string(), format!("CN=Strongroom CA of {}", cluster(1)));
 }
 
 #[test]
@@ -96,7 +105,7 @@ fn a_certificate_ends_with_its_ca_at_the_latest() {
         parsed.validity().not_after.timestamp()
     };
     let ca = ends(pki.ca.cert_path());
-    let opened = DevelopmentCa::load(pki.dir.path()).unwrap();
+    let opened = CaDirectory::load(pki.dir.path()).unwrap();
     for (days, name) in [(9, "shorter"), (10, "equal"), (397, "longer")] {
         for (from, ca_now) in [("made", &pki.ca), ("opened", &opened)] {
             let dir = pki.dir.path().join(from);
@@ -132,7 +141,7 @@ fn a_key_whose_certificate_is_not_written_does_not_stay() {
 fn a_ca_with_the_key_of_another_or_no_ca_at_all_is_not_opened() {
     let pki = Pki::new(cluster(1));
     let dir = TempDir::new().unwrap();
-    let open = || DevelopmentCa::load(dir.path()).err().unwrap();
+    let open = || CaDirectory::load(dir.path()).err().unwrap();
     assert_matches!(open(), CertificateIssueError::Io { .. });
 
     fs::copy(pki.dir.path().join(CA_CERTIFICATE_FILE), dir.path().join(CA_CERTIFICATE_FILE))
@@ -144,13 +153,13 @@ fn a_ca_with_the_key_of_another_or_no_ca_at_all_is_not_opened() {
     let leaf = pki.node_files(1);
     fs::copy(&leaf.cert, dir.path().join(CA_CERTIFICATE_FILE)).unwrap();
     fs::copy(&leaf.key, dir.path().join(CA_KEY_FILE)).unwrap();
-    assert_matches!(open(), CertificateIssueError::NotDevelopmentCa { .. });
+    assert_matches!(open(), CertificateIssueError::NotClusterCa { .. });
 }
 
 #[test]
 fn a_ca_that_is_opened_again_issues_for_the_same_cluster() {
     let pki = Pki::new(cluster(1));
-    let ca = DevelopmentCa::load(pki.dir.path()).unwrap();
+    let ca = CaDirectory::load(pki.dir.path()).unwrap();
     assert_eq!(ca.cluster(), cluster(1));
     let names = HostNames {
         dns: vec!["node-1.example.org".to_owned()],
@@ -209,7 +218,7 @@ fn certificates_begin_a_day_early_and_last_as_asked() {
 #[test]
 fn a_renewed_certificate_has_the_same_key_and_another_serial_number() {
     let pki = Pki::new(cluster(1));
-    let ca = DevelopmentCa::load(pki.dir.path()).unwrap();
+    let ca = CaDirectory::load(pki.dir.path()).unwrap();
     let files = ca.issue_node(pki.dir.path(), node(1), &HostNames::default(), valid()).unwrap();
     let read = || {
         let der = CertificateDer::from_pem_file(&files.cert).unwrap();

@@ -10,7 +10,7 @@ use std::{
 
 use strongroom_base::{ClusterId, NodeId};
 use strongroom_net::{
-    AcceptorLimits, AcceptorStats, CertStore, ConnectInfo, DevelopmentCa, HostNames,
+    AcceptorLimits, AcceptorStats, CaDirectory, CertStore, ConnectInfo, HostNames,
     IncomingConnections, ListenerKind, PeerConnector, PeerIdentity, TlsPaths, ValidityPeriod,
 };
 use tempfile::TempDir;
@@ -30,7 +30,7 @@ fn node(id: u64) -> NodeId {
 
 /// Node 1, which serves gRPC health to its peers and records its callers.
 struct Served {
-    ca: DevelopmentCa,
+    ca: CaDirectory,
     dir: TempDir,
     address: SocketAddr,
     stats: Arc<AcceptorStats>,
@@ -44,7 +44,7 @@ impl Served {
         let dir = TempDir::new().unwrap();
         let validity = ValidityPeriod::days(SystemTime::now(), ValidityPeriod::CA_DAYS);
         let cluster = ClusterId::from_random([9; 16]);
-        let ca = DevelopmentCa::create(dir.path(), cluster, validity).unwrap();
+        let ca = CaDirectory::create(dir.path(), cluster, validity).unwrap();
         let tcp = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = tcp.local_addr().unwrap();
         let stats = Arc::new(AcceptorStats::default());
@@ -76,7 +76,7 @@ impl Served {
     }
 }
 
-fn store(ca: &DevelopmentCa, dir: &TempDir, id: u64) -> Arc<CertStore> {
+fn store(ca: &CaDirectory, dir: &TempDir, id: u64) -> Arc<CertStore> {
     let validity = ValidityPeriod::days(SystemTime::now(), ValidityPeriod::LEAF_DAYS);
     let files = ca.issue_node(dir.path(), node(id), &HostNames::default(), validity).unwrap();
     let paths = TlsPaths { cert: files.cert, key: files.key, ca: ca.cert_path().to_owned() };

@@ -3,7 +3,7 @@
 use std::{assert_matches, path::Path, time::SystemTime};
 
 use strongroom_base::ClusterId;
-use strongroom_net::{CertStore, DevelopmentCa, HostNames, TlsPaths, ValidityPeriod};
+use strongroom_net::{CaDirectory, CertStore, HostNames, TlsPaths, ValidityPeriod};
 use strongroom_state::AppliedEffects;
 use strongroom_storage::{
     DataDir, FatalHook, LogOptions, RaftLog, StateDb, StateOptions, StorageError,
@@ -32,7 +32,7 @@ impl ApplyObserver for Nobody {
 async fn started(root: &Path) -> (RaftNode, DiskLog, mpsc::UnboundedReceiver<FatalReason>) {
     let (cluster, id) = (ClusterId::from_bytes([1; 16]), NodeId::new(1).unwrap());
     let validity = ValidityPeriod::days(SystemTime::now(), 1);
-    let ca = DevelopmentCa::create(&root.join("ca"), cluster, validity).unwrap();
+    let ca = CaDirectory::create(&root.join("ca"), cluster, validity).unwrap();
     let tls = root.join("tls");
     let files = ca.issue_node(&tls, id, &HostNames::default(), validity).unwrap();
     let paths = TlsPaths { cert: files.cert, key: files.key, ca: ca.cert_path().to_owned() };

@@ -5,7 +5,7 @@ use std::{fs, path::Path, time::SystemTime};
 use anyhow::{Context as _, ensure};
 use strongroom_client::{ClusterId, NodeId};
 use strongroom_kubernetes::api::KubernetesSecret;
-use strongroom_net::{CertificateRole, DevelopmentCa, IssuedFiles, PeerIdentity, ValidityPeriod};
+use strongroom_net::{CaDirectory, CertificateRole, IssuedFiles, PeerIdentity, ValidityPeriod};
 
 use super::ChartJob;
 use crate::commands::tls::host_names;
@@ -80,7 +80,7 @@ impl ChartJob {
         &self,
         folder: &Path,
         nodes: &KubernetesSecret,
-    ) -> anyhow::Result<DevelopmentCa> {
+    ) -> anyhow::Result<CaDirectory> {
         const CA_FILE_NAMES: [&str; 2] = ["ca.pem", "ca-key.pem"];
         let (mut secret, name) = (self.fetch_release_secret("ca").await?, &self.release.name);
         let wanted = Some(&self.release.cluster_id).filter(|id| !id.is_empty());
@@ -97,7 +97,7 @@ impl ChartJob {
             let mut random = [0; 16];
             getrandom::fill(&mut random).context("the system gives no random bytes")?;
             let cluster = wanted.unwrap_or_else(|| ClusterId::from_random(random));
-            DevelopmentCa::create(
+            CaDirectory::create(
                 folder,
                 cluster,
                 ValidityPeriod::days(SystemTime::now(), ValidityPeriod::CA_DAYS),
@@ -115,7 +115,7 @@ impl ChartJob {
                     .with_context(|| format!("the Secret {name}-ca lacks {file}"))?,
             )?;
         }
-        let ca = DevelopmentCa::load(folder)?;
+        let ca = CaDirectory::load(folder)?;
         ensure!(
             wanted.is_none_or(|id| id == ca.cluster()),
             "clusterId is not that of the Secret {name}-ca, {}",

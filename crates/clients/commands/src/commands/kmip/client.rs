@@ -14,7 +14,7 @@ use strongroom_client::proto::{
     AttachPolicyRequest, CreateUserRequest, ListAccessKeysRequest, ListKmipObjectsRequest,
     SetCertificateLoginRequest, User, attach_policy_request::Holder,
 };
-use strongroom_net::{CertificateRole, DevelopmentCa, IssuedFiles, PeerIdentity};
+use strongroom_net::{CaDirectory, CertificateRole, IssuedFiles, PeerIdentity};
 
 use self::issuance::KmipCertificateIssuer;
 use crate::{
@@ -109,7 +109,7 @@ pub(super) async fn create_kmip_client(
     args: &CreateKmipClientArgs,
     session: &CommandSession,
 ) -> anyhow::Result<()> {
-    let ca = DevelopmentCa::load(&args.dir)?;
+    let ca = CaDirectory::load(&args.dir)?;
     let identity =
         PeerIdentity { cluster: ca.cluster(), role: CertificateRole::Client(args.name.clone()) };
     ensure!(

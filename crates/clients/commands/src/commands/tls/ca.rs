@@ -4,7 +4,7 @@ use std::{path::Path, time::SystemTime};
 
 use anyhow::{Context as _, ensure};
 use strongroom_client::ClusterId;
-use strongroom_net::{DevelopmentCa, ValidityPeriod};
+use strongroom_net::{CaDirectory, ValidityPeriod};
 
 use crate::files::{self, FilePrivacy, OverwritePolicy};
 
@@ -18,7 +18,7 @@ pub(super) fn create_or_copy_ca(
     folder: &Path,
     source: Option<&Path>,
     cluster: Option<ClusterId>,
-) -> anyhow::Result<DevelopmentCa> {
+) -> anyhow::Result<CaDirectory> {
     for (name, _) in CA_FILES {
         let file = folder.join(name);
         ensure!(
@@ -33,10 +33,10 @@ pub(super) fn create_or_copy_ca(
         getrandom::fill(&mut random).context("the system gives no random bytes")?;
         let cluster = cluster.unwrap_or_else(|| ClusterId::from_random(random));
         let validity = ValidityPeriod::days(SystemTime::now(), ValidityPeriod::CA_DAYS);
-        return Ok(DevelopmentCa::create(folder, cluster, validity)?);
+        return Ok(CaDirectory::create(folder, cluster, validity)?);
     };
 
-    let of_ca = DevelopmentCa::load(source)?.cluster();
+    let of_ca = CaDirectory::load(source)?.cluster();
     ensure!(
         cluster.is_none_or(|cluster| cluster == of_ca),
         "the CA in --ca-dir belongs to the cluster {of_ca}, not to that of --cluster-id"
@@ -46,5 +46,5 @@ pub(super) fn create_or_copy_ca(
         let content = files::read_secret(&source.join(name))?;
         files::write(&folder.join(name), &content, privacy, OverwritePolicy::Refuse)?;
     }
-    Ok(DevelopmentCa::load(folder)?)
+    Ok(CaDirectory::load(folder)?)
 }

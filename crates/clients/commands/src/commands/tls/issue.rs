@@ -11,7 +11,7 @@ use anyhow::bail;
 use strongroom_client::NodeId;
 use strongroom_files::pem;
 use strongroom_net::{
-    CertificateRole, DevelopmentCa, HostNames, IssuedFiles, PeerIdentity, ValidityPeriod,
+    CaDirectory, CertificateRole, HostNames, IssuedFiles, PeerIdentity, ValidityPeriod,
 };
 
 use super::{
@@ -56,7 +56,7 @@ pub(super) fn issue_node_certificate(args: &NodeArgs, output: Output) -> anyhow:
     if !args.join.is_empty() {
         let host = hosts.first().map(|host| without_brackets(host).to_owned());
         let node = PlannedNode { id, name: format!("node-{id}"), host };
-        let cluster = DevelopmentCa::load(&args.dir)?.cluster();
+        let cluster = CaDirectory::load(&args.dir)?.cluster();
         let (name, text) =
             config::joining_config(cluster, &node, &args.join, &settings, None, args.port);
         let path = args.dir.join(name);
@@ -74,7 +74,7 @@ pub(super) fn issue_server_certificate(
     days: u32,
     renew: bool,
 ) -> anyhow::Result<IssuedFiles> {
-    let ca = DevelopmentCa::load(folder)?;
+    let ca = CaDirectory::load(folder)?;
     let (identity, names) = (PeerIdentity { cluster: ca.cluster(), role }, host_names(hosts));
     let files = IssuedFiles::for_identity(folder, &identity);
     if renew && !files.cert.exists() {
@@ -104,8 +104,7 @@ pub(super) fn issue_caller_certificate(
     global: &GlobalArgs,
     environment: &Environment,
 ) -> anyhow::Result<IssuedFiles> {
-    let (ca, valid) =
-        (DevelopmentCa::load(&args.dir)?, certificate_validity(args.lifetime.days())?);
+    let (ca, valid) = (CaDirectory::load(&args.dir)?, certificate_validity(args.lifetime.days())?);
     let name = args.name.as_deref().unwrap_or(first);
     let identity = PeerIdentity { cluster: ca.cluster(), role: role(name.to_owned()) };
     let own = IssuedFiles::for_identity(&args.dir, &identity);

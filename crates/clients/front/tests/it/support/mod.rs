@@ -28,7 +28,7 @@ use strongroom_front::{
         ClusterConfig, Config, DrainConfig, LimitsConfig, ListenConfig, LogConfig, TlsConfig,
     },
 };
-use strongroom_net::{CertStore, DevelopmentCa, HostNames, IssuedFiles, TlsPaths, ValidityPeriod};
+use strongroom_net::{CaDirectory, CertStore, HostNames, IssuedFiles, TlsPaths, ValidityPeriod};
 use tempfile::TempDir;
 
 /// Longer than anything here takes; a test that waits this long has failed.
@@ -36,7 +36,7 @@ pub(crate) const LONG: Duration = Duration::from_mins(1);
 
 /// The CA of one cluster.
 pub(crate) struct Pki {
-    ca: DevelopmentCa,
+    ca: CaDirectory,
     dir: TempDir,
 }
 
@@ -45,7 +45,7 @@ impl Pki {
         let dir = TempDir::new().unwrap();
         let cluster = ClusterId::from_random([7; 16]);
         let validity = ValidityPeriod::days(SystemTime::now(), ValidityPeriod::CA_DAYS);
-        Self { ca: DevelopmentCa::create(dir.path(), cluster, validity).unwrap(), dir }
+        Self { ca: CaDirectory::create(dir.path(), cluster, validity).unwrap(), dir }
     }
 
     pub(crate) fn cluster(&self) -> ClusterId {

@@ -15,7 +15,7 @@ use strongroom_commands::{
     files::{self, FilePrivacy, OverwritePolicy},
     settings::EXPORTED_PROFILE,
 };
-use strongroom_net::{DevelopmentCa, HostNames, IssuedFiles, ValidityPeriod};
+use strongroom_net::{CaDirectory, HostNames, IssuedFiles, ValidityPeriod};
 
 use super::{
     emulator::{RegionLink, node_settings},
@@ -81,10 +81,10 @@ impl DevDirectory {
     }
 
     /// Loads the CA, or creates it together with a node's and an operator's certificate.
-    fn load_or_create_ca(&self) -> anyhow::Result<DevelopmentCa> {
+    fn load_or_create_ca(&self) -> anyhow::Result<CaDirectory> {
         let folder = self.path.join("tls");
         if folder.exists() {
-            return Ok(DevelopmentCa::load(&folder)?);
+            return Ok(CaDirectory::load(&folder)?);
         }
         if fs::read_dir(&self.path)?.next().is_some() {
             bail!(
@@ -103,11 +103,11 @@ impl DevDirectory {
         } else {
             ClusterId::from_random(random)
         };
-        let ca = DevelopmentCa::create(making.path(), id, valid)?;
+        let ca = CaDirectory::create(making.path(), id, valid)?;
         ca.issue_node(making.path(), NodeId::new(1)?, &certificate_names(&[]), valid)?;
         ca.issue_operator(making.path(), "developer", valid)?;
         fs::rename(making.keep(), &folder).context("can't rename the certificates' directory")?;
-        Ok(DevelopmentCa::load(&folder)?)
+        Ok(CaDirectory::load(&folder)?)
     }
 
     /// Renews the node's certificate so that it is also valid for these hosts.
@@ -117,7 +117,7 @@ impl DevDirectory {
                 self.path.join("tls"),
                 ValidityPeriod::days(SystemTime::now(), ValidityPeriod::CA_DAYS),
             );
-            DevelopmentCa::load(&folder)?
+            CaDirectory::load(&folder)?
                 .renew(
                     &IssuedFiles::named(&folder, "node-1"),
                     Some(certificate_names(hosts)),

@@ -6,7 +6,7 @@ use std::{
 };
 
 use strongroom_base::NodeId;
-use strongroom_net::{DevelopmentCa, HostNames, TlsCredentials, TlsPaths, ValidityPeriod};
+use strongroom_net::{CaDirectory, HostNames, TlsCredentials, TlsPaths, ValidityPeriod};
 use strongroom_testkit::{Cluster, ExplainFailure as _, TestIdentity, wait};
 use strongroom_wire::v1::SetCertificateAuthorityRequest;
 
@@ -31,7 +31,7 @@ async fn a_node_renews_its_certificate_before_it_expires() {
         .explain("SetCertificateAuthority")
         .unwrap();
 
-    let ca = DevelopmentCa::load(&folder).unwrap();
+    let ca = CaDirectory::load(&folder).unwrap();
     let sealed = cluster.node(3);
     sealed.stop(PATIENCE).await.unwrap();
     for id in [2, 3] {

@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::ensure;
-use strongroom_net::{DevelopmentCa, ValidityPeriod};
+use strongroom_net::{CaDirectory, ValidityPeriod};
 use strongroom_testkit::{
     Cluster, FakeObjectStore, FrontProcess, ObjectStoreFault, StatusExt as _, TestIdentity,
     evidence, fixture::CliRunner, wait,
@@ -79,7 +79,7 @@ async fn an_operator_s_certificate_is_announced_named_when_it_has_expired_and_re
     const KIND: &str = "operator_certificate_expiry";
     let cluster = Cluster::builder("expiry").nodes(1).serving().await.unwrap();
     let (node, tenant) = (cluster.node(1), cluster.tenant().await.unwrap());
-    let ca = DevelopmentCa::load(&cluster.folder().join("pki")).unwrap();
+    let ca = CaDirectory::load(&cluster.folder().join("pki")).unwrap();
     let now = SystemTime::now();
     let ends = |not_after| ValidityPeriod { not_before: now - DAY * 300, not_after };
     let files = ca.issue_operator(cluster.folder(), "ann", ends(now + DAY * 10)).unwrap();
@@ -142,7 +142,7 @@ async fn the_certificates_of_nodes_and_fronts_are_announced() {
     cluster.node(1).wait_warning("certificate_expiry", true).await.unwrap();
     let front = FrontProcess::start(&cluster, 1).await.unwrap();
     front.kill().unwrap();
-    let ca = DevelopmentCa::load(&cluster.folder().join("pki")).unwrap();
+    let ca = CaDirectory::load(&cluster.folder().join("pki")).unwrap();
     let files = cluster.pki().files(TestIdentity::Front(1));
     ca.renew(&files, None, ValidityPeriod::days(SystemTime::now(), 20)).unwrap();
     front.restart().await.unwrap();

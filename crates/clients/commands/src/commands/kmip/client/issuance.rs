@@ -7,7 +7,7 @@ use strongroom_admin_workflows::credentials;
 use strongroom_base::CertificateId;
 use strongroom_files::pem;
 use strongroom_net::{
-    CertificateSummary, DevelopmentCa, HostNames, IssuedFiles, PeerIdentity, SigningRequest,
+    CaDirectory, CertificateSummary, HostNames, IssuedFiles, PeerIdentity, SigningRequest,
     ValidityPeriod,
 };
 use zeroize::Zeroizing;
@@ -25,7 +25,7 @@ pub(super) struct KmipCertificateIssuer<'a> {
     pub(super) args: &'a CreateKmipClientArgs,
     /// The command's connection to the cluster.
     pub(super) session: &'a CommandSession,
-    pub(super) ca: &'a DevelopmentCa,
+    pub(super) ca: &'a CaDirectory,
     /// The cluster and user name that the certificate will contain.
     pub(super) identity: PeerIdentity,
     pub(super) output_directory: &'a Path,

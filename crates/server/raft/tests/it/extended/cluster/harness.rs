@@ -13,7 +13,7 @@ use std::{
 use parking_lot::Mutex;
 use strongroom_base::{ClusterId, LogIndex, NodeId};
 use strongroom_net::{
-    AcceptorLimits, AcceptorStats, CertStore, DevelopmentCa, HostNames, IncomingConnections,
+    AcceptorLimits, AcceptorStats, CaDirectory, CertStore, HostNames, IncomingConnections,
     ListenerKind, TlsPaths, ValidityPeriod,
 };
 use strongroom_raft::{
@@ -156,7 +156,7 @@ impl Cluster {
         let directory = tempfile::tempdir().unwrap();
         let id = ClusterId::from_bytes([5; 16]);
         let validity = ValidityPeriod::days(SystemTime::now(), 1);
-        let ca = DevelopmentCa::create(&directory.path().join("ca"), id, validity).unwrap();
+        let ca = CaDirectory::create(&directory.path().join("ca"), id, validity).unwrap();
         let mut cluster = Self {
             id,
             ip: own_address(),
@@ -174,7 +174,7 @@ impl Cluster {
         cluster
     }
 
-    async fn add(&mut self, ca: &DevelopmentCa, node: u64) {
+    async fn add(&mut self, ca: &CaDirectory, node: u64) {
         let root = self._directory.path().join(format!("node-{node}"));
         let validity = ValidityPeriod::days(SystemTime::now(), 1);
         let files = ca.issue_node(&root.join("tls"), id(node), &HostNames::default(), validity);

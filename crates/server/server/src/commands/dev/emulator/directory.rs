@@ -15,7 +15,7 @@ use std::{
 
 use anyhow::{Context as _, ensure};
 use strongroom_commands::files;
-use strongroom_net::DevelopmentCa;
+use strongroom_net::CaDirectory;
 
 use crate::{
     commands::dev::home::DevDirectory,
@@ -85,7 +85,7 @@ impl EmulatorDirectory {
         // An interrupted first start leaves only temporary files.
         let mut entries = fs::read_dir(&path).into_iter().flatten().flatten();
         let is_unused = entries.all(|it| it.file_name().to_string_lossy().starts_with(".tmp"));
-        let ca = DevelopmentCa::load(&path.join("tls"));
+        let ca = CaDirectory::load(&path.join("tls"));
         let is_own = is_unused || ca.is_ok_and(|ca| emulated::is_emulator_cluster(ca.cluster()));
         ensure!(
             is_own && !path.is_symlink() && !path.is_file(),
