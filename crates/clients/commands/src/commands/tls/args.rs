@@ -82,7 +82,7 @@ pub(super) struct ArnPartsArgs {
     /// Account id to write to the configuration, for ARNs: twelve digits [default: 000000000000]
     #[arg(long, value_name = "ACCOUNT")]
     account: Option<AccountId>,
-    /// Region to write to the configuration [default: local]
+    /// Region to write to the configuration, such as eu-central-1 [default: local]
     #[arg(long, value_name = "NAME", value_parser = parse_arn_part)]
     region: Option<String>,
     /// Partition to write to the configuration [default: aws]

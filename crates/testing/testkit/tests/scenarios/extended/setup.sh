@@ -26,7 +26,7 @@ cat >cluster.toml <<END
 hosts = ["127.0.0.1"]
 holders = { ann = "ann.pub" }
 administrators = ["ann", "bob"]
-settings = { cluster.region = "eu-1", log.level = "info", listen.monitor = "127.0.0.1:7402" }
+settings = { cluster.region = "eu-central-1", log.level = "info", listen.monitor = "127.0.0.1:7402" }
 END
 sed 's/\["127.0.0.1"/["192.0.2.1"/' cluster.toml >production.toml
 expect 1 "the file has no backups" setup production.toml
@@ -62,7 +62,7 @@ expect 0 "The cluster is set up" setup cluster.toml --token-file <(cat safe.toke
 export STRONGROOM_CLIENT_CONFIG=pki/client.toml STRONGROOM_TOKEN_FILE=safe.token
 expect 0 "Nothing to change" apply --check cluster.toml --profile operator
 
-for change in 's/"info"/"warn"/ log.level' 's/eu-1/eu-2/ cluster.region' 's/ann.pub/cat.pub/ rekey'; do
+for change in 's/"info"/"warn"/ log.level' 's/eu-central-1/eu-west-1/ cluster.region' 's/ann.pub/cat.pub/ rekey'; do
     sed "${change% *}" cluster.toml >changed.toml
     expect 3 "${change#* }" setup changed.toml --token-file safe.token
     expect 3 "${change#* }" apply --check changed.toml --profile operator
