@@ -19,7 +19,7 @@ pub struct BackupBranchesChecker;
 
 const BLOBS: &str =
     "every ciphertext that a caller got decrypts after the restore of some listed branch";
-const SILENCE: &str = "no restore gives up in silence a key version that the place has";
+const SILENCE: &str = "no restore gives up in silence a key version that the location has";
 const COMPLETE: &str = "each restored cluster was asked for every ciphertext";
 
 /// A restore, and the last response of its cluster for each blob.
@@ -35,7 +35,7 @@ impl HistoryChecker for BackupBranchesChecker {
 
     fn law(&self) -> &'static str {
         "Every ciphertext that a caller got decrypts after the restore of some branch that `backup list` shows, \
-         once the files can be read. A restore that lacks a key version of the place names it, or fails."
+         once the files can be read. A restore that lacks a key version of the location names it, or fails."
     }
 
     fn check(&self, history: &OperationHistory) -> CheckerVerdict {

@@ -134,7 +134,7 @@ fn checkers() -> Vec<(&'static str, Box<dyn HistoryChecker>, Vec<&'static str>)>
             Box::new(BackupBranchesChecker),
             vec![
                 "every ciphertext that a caller got decrypts after the restore of some listed branch",
-                "no restore gives up in silence a key version that the place has",
+                "no restore gives up in silence a key version that the location has",
             ],
         ),
         (

@@ -110,7 +110,7 @@ fn with_value_completers(command: Command) -> Command {
 fn may_be_path(argument: &Arg) -> bool {
     let mut names = argument.get_value_names().unwrap_or_default().iter();
     argument.get_action().takes_values()
-        && names.any(|name| ["DEST", "DIR", "FILE", "PLACE"].iter().any(|it| name.contains(it)))
+        && names.any(|name| ["DEST", "DIR", "FILE", "LOCATION"].iter().any(|it| name.contains(it)))
 }
 
 /// Returns the sorted names that start with `prefix`. Only names without special characters are

@@ -75,7 +75,7 @@ impl BackupCatalog {
 
     fn note_failed_listing(&mut self, error: &StorageLocationError) {
         self.failed_listing = Some(format!(
-            "the result is incomplete: the place may have newer files behind delete markers, but {error}"
+            "the result is incomplete: the backup location may have newer files behind delete markers, but {error}"
         ));
     }
 
@@ -210,7 +210,7 @@ impl BackupCatalog {
         if self.branches.is_empty() {
             match self.damaged().next() {
                 Some((_, problem)) => bail!("there is no backup that can be restored. {problem}"),
-                None => bail!("there is no backup in this place"),
+                None => bail!("there is no backup in this location"),
             }
         }
         let is_selected = |it: &BackupTimeline| match (history, branch) {
@@ -222,16 +222,21 @@ impl BackupCatalog {
         clusters.retain(|timelines| timelines.iter().any(is_selected));
         ensure!(clusters.len() < 2, self.several_histories_error(""));
         clusters.pop().with_context(|| match history {
-            Some(_) => format!("the place has no such history, but: {}", self.describe_histories()),
-            None => "the place has no such branch: see `strongroom backup list`".to_owned(),
+            Some(_) => format!(
+                "the backup location has no such history, but: {}",
+                self.describe_histories()
+            ),
+            None => {
+                "the backup location has no such branch: see `strongroom backup list`".to_owned()
+            }
         })
     }
 
-    /// Returns the error for a place in which a person must choose. `advice` is empty, or a sentence
+    /// Returns the error for a location in which a person must choose. `advice` is empty, or a sentence
     /// with a space after it.
     pub(crate) fn several_histories_error(&self, advice: &str) -> String {
         format!(
-            "the place has several histories. Name one with --branch. {advice}The newest first: {}",
+            "the backup location has several histories. Name one with --branch. {advice}The newest first: {}",
             self.describe_histories()
         )
     }

@@ -124,7 +124,9 @@ impl<R: KeyFinder> KeySearch<'_, R> {
     ) -> anyhow::Result<ReplayOutcome> {
         let replayed = self.feeder.restore(branch, until, &[]).await?;
         for problem in replayed.problems.iter().chain(&replayed.warnings) {
-            self.feeder.observer.warn(&format!("the place may have further versions: {problem}"));
+            self.feeder
+                .observer
+                .warn(&format!("the backup location may have further versions: {problem}"));
         }
         Ok(replayed)
     }

@@ -253,7 +253,7 @@ impl VerifiedTimelines {
     pub fn find_by_id(&self, id: &str) -> anyhow::Result<&BackupTimeline> {
         let ids = || self.branches.iter().map(|it| &*it.id).collect::<Vec<_>>().join(", ");
         let found = self.branches.iter().find(|branch| branch.id == id);
-        found.with_context(|| format!("the place has no such branch, but: {}", ids()))
+        found.with_context(|| format!("the backup location has no such branch, but: {}", ids()))
     }
 
     /// Returns `branch` or its nearest ancestor that has a backup from before `until`.

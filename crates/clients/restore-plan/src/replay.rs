@@ -243,7 +243,7 @@ impl<'a, R: Replayer> ReplayPass<'a, '_, R> {
                 || !problems.is_empty();
             ensure!(
                 exists,
-                "the place has no event {last}: its last one is {}",
+                "the backup location has no event {last}: its last one is {}",
                 preview.audit_size - 1
             );
         }
@@ -323,7 +323,8 @@ impl<'a, R: Replayer> ReplayPass<'a, '_, R> {
                     }
                 }
             } else {
-                "it has no signature. If you trust the place, use --allow-unsigned".to_owned()
+                "it has no signature. If you trust the backup location, use --allow-unsigned"
+                    .to_owned()
             };
             self.skipped.push((backup.header.index, format!("{name}: {problem}")));
         }
@@ -342,7 +343,9 @@ impl<'a, R: Replayer> ReplayPass<'a, '_, R> {
                 oldest.header.audit_size.saturating_sub(1)
             ),
             (None, None, Some((_, problem))) => problem,
-            (None, None, None) => "the place has a log, but its backups are missing".to_owned(),
+            (None, None, None) => {
+                "the backup location has a log, but its backups are missing".to_owned()
+            }
         }
     }
 

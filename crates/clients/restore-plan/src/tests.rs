@@ -111,12 +111,12 @@ async fn no_branch_is_chosen_for_the_user() {
 #[tokio::test]
 async fn a_point_that_the_location_lacks_is_refused() {
     for (files, named, until, expected) in [
-        ("", None, None, "there is no backup in this place"),
-        ("main a+bc", None, None, "the place has a log, but its backups are missing"),
-        ("main abc", Some(FORK), None, "the place has no such branch"),
-        ("main abc", Some(RESTORED_HISTORY), None, "the place has no such history"),
+        ("", None, None, "there is no backup in this location"),
+        ("main a+bc", None, None, "the backup location has a log, but its backups are missing"),
+        ("main abc", Some(FORK), None, "the backup location has no such branch"),
+        ("main abc", Some(RESTORED_HISTORY), None, "the backup location has no such history"),
         ("main abc", None, Some(Event(1)), "ends with event 2"),
-        ("main abc", None, Some(Event(3)), "the place has no event 3: its last one is 2"),
+        ("main abc", None, Some(Event(3)), "the backup location has no event 3: its last one is 2"),
         ("main abc, restored abcL", None, None, "Branch 22222222 contains all that the others"),
     ] {
         let (result, _) = restore(files, named, until).await;

@@ -37,7 +37,7 @@ pub enum StorageLocationError {
     )]
     NotAStore { path: PathBuf },
     /// The location has more files than a listing may contain.
-    #[error("there are more than {max} files: give the backups a place of their own")]
+    #[error("there are more than {max} files: give the backups a location of their own")]
     TooMany {
         /// The limit on the number of files.
         max: usize,

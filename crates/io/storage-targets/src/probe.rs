@@ -11,7 +11,7 @@ use crate::{StorageLocation, StorageLocationError, archive::LocationBackend};
 pub(crate) const PROBE_FILE_PREFIX: &str = ".strongroom-probe";
 /// The text of the small file that is written and read back to test a storage location.
 const PROBE_FILE_CONTENT: Bytes =
-    Bytes::from_static(b"Strongroom tried this place. You can delete this file.\n");
+    Bytes::from_static(b"Strongroom tested this location. You can delete this file.\n");
 
 impl StorageLocation {
     /// Tests that the location can be listed, written and read. `random` keeps concurrent probes

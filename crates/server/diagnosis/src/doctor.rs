@@ -227,7 +227,7 @@ fn check_members(core: &NodeCore, members: &[MemberView]) -> Vec<Finding> {
             "the cluster is not initialised",
             false,
             "with an operator's certificate, run `strongroom init`. To replace a lost cluster, run \
-             `strongroom backup restore PLACE` instead",
+             `strongroom backup restore LOCATION` instead",
         )];
     }
     let offset = clock_offset_ms(core, members);
@@ -372,7 +372,7 @@ fn check_new_keys_backed_up(core: &NodeCore, has_timely_backups: bool) -> Option
         ));
     }
     // Until the next backup is overdue, the production checklist reports this risk instead.
-    let advice = "run `strongroom backup schedule set PLACE --continuous`";
+    let advice = "run `strongroom backup schedule set LOCATION --continuous`";
     Some(finding("new keys", message, are_stored || has_timely_backups, advice))
 }
 

@@ -183,7 +183,7 @@ fn machine_warnings(core: &NodeCore) -> Vec<OperatorWarning> {
         )),
         LocationAccess::Lacking | LocationAccess::Forbidden => all.push(OperatorWarning::new(
             Kind::BackupDirectory,
-            "it can't write to the place of the backups or of the audit archive",
+            "it can't write to the backup location or to the audit archive",
             "allow it in [backup] or [audit], and mount the directory that has the cluster's files for \
              writing",
         )),
@@ -227,17 +227,17 @@ fn backup_location_warnings(progress: &BackupProgress) -> Vec<OperatorWarning> {
     let findings = &progress.findings;
     if !findings.other_writer.is_empty() {
         let problem = format!(
-            "another cluster writes the branch {} in the place of the backups, so no restore has \
+            "another cluster writes the branch {} in the backup location, so no restore has \
              everything",
             findings.other_writer
         );
         let advice =
-            "stop it or give it another place, and run `strongroom backup acknowledge-fork`";
+            "stop it or give it another location, and run `strongroom backup acknowledge-fork`";
         all.push(OperatorWarning::new(Kind::BackupOtherWriter, problem, advice));
     }
     if findings.vanished_restore_points > 0 {
         let problem = format!(
-            "restore points have disappeared from the place of the backups before their time ({})",
+            "restore points have disappeared from the backup location before their time ({})",
             findings.vanished_restore_points
         );
         let advice = "find out who deleted them, and run `strongroom backup acknowledge-loss`";
@@ -257,7 +257,7 @@ fn continuous_backup_problem(progress: &BackupProgress) -> Option<String> {
     }
     let problem = match progress.extra_backup {
         _ if progress.failing => "the log can't be copied",
-        _ if progress.unreachable => "the place of the copied log can't be read",
+        _ if progress.unreachable => "the backup location with the copied log can't be read",
         Some(ExtraBackupReason::Gap) => "the copied log has a gap until the next full backup",
         Some(ExtraBackupReason::First) => "the copied log waits for its first backup",
         Some(ExtraBackupReason::LongLog) | None => return None,
@@ -370,7 +370,7 @@ fn storage_conditions(core: &NodeCore) -> [WarningCondition; 10] {
                 && strongroom_jobs::backup::sample_schedule(core)
                     .is_some_and(|it| it.blocks_new_keys),
             "no key can be created, imported or rotated without backups",
-            "run `strongroom backup schedule set PLACE`, or `strongroom doctor accept backups \
+            "run `strongroom backup schedule set LOCATION`, or `strongroom doctor accept backups \
              --reason TEXT`",
         ),
         (

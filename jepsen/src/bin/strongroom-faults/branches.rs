@@ -170,7 +170,7 @@ pub(crate) async fn restore_all(
     let files = files.as_array().context("no list of files")?;
     let ends = files.iter().filter_map(|file| file["ends"].as_array()).flatten();
     let ends: BTreeSet<_> = ends.filter_map(|end| end.as_str()).collect();
-    println!("  the place has these ends: {ends:?}");
+    println!("  the backup location has these ends: {ends:?}");
 
     restore(stand, cluster, tenant, None).await?;
     freeze_newest(store);
@@ -199,7 +199,7 @@ async fn restore(
     if let Some(branch) = branch {
         command.args(["--branch", branch]);
     } else if let Some(plant) = stand.plant {
-        // The listed branches are restored without the bug: they show what the place has.
+        // The listed branches are restored without the bug: they show what the backup location has.
         let mut planted = Command::new(prove::program()?);
         let variables = command.get_envs().filter_map(|(name, value)| Some((name, value?)));
         planted.args(command.get_args()).envs(variables).env(PLANT_VARIABLE, plant.name());

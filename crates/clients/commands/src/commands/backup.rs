@@ -57,7 +57,7 @@ pub(crate) enum BackupCommand {
     AcknowledgeLoss,
     /// Give up all restore points, so that a deleted key is destroyed now
     Purge(purge::PurgeArgs),
-    /// Delete an abandoned timeline (branch) of backups; works offline
+    /// Delete an abandoned branch of backups; works offline
     RemoveBranch(remove_branch::RemoveArgs),
 }
 

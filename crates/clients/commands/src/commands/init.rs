@@ -356,7 +356,7 @@ fn undelivered_shares_error(
         Some(path) => anyhow::anyhow!(
             "the cluster is formed, but its shares were not delivered: {error:#}\n\
              Nothing is lost. Until the first unseal, you can repeat the command to get new \
-             shares. Add --init-token-file {}, and choose a writable place for the shares",
+             shares. Add --init-token-file {}, and choose a writable directory for the shares",
             path.display()
         ),
         None => anyhow::anyhow!(
@@ -553,7 +553,7 @@ fn print_steps_after_init(args: &InitArgs, shares: u32, threshold: u32, token_pa
     eprintln!(
         "\nAny {} of the {shares} shares unseal a node. Give each share to {}, and delete \
          the copies here. The shares are never shown again.\nAfter the first unseal, delete the \
-         init token {}.\nThen schedule backups: `strongroom backup schedule set PLACE`.\n{next}",
+         init token {}.\nThen schedule backups: `strongroom backup schedule set LOCATION`.\n{next}",
         threshold,
         if args.holder.is_empty() { "another operator" } else { "its holder" },
         token_path.display()

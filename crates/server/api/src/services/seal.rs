@@ -142,7 +142,7 @@ impl SealService {
             "the shares are correct, but the state of this cluster was forged: its record names \
              another signing key than its keyring has. Somebody changed the backup that it was \
              restored from, and signed it anew. Do not use this cluster. Restore another backup, \
-             and find out who can write to the place of your backups",
+             and find out who can write to your backup location",
         )
     }
 

@@ -251,7 +251,7 @@ pub(super) fn check_audit_archive(_: &NodeCore, ctx: &DecisionContext<'_>) -> Ch
         (None, _) => CheckOutcome::passed("no audit event is deleted"),
         _ => CheckOutcome::at_risk(
             "the audit log has a limit, but no archive takes its old events",
-            "run `strongroom audit archive set PLACE`, or accept this if a feed has them or nobody needs them",
+            "run `strongroom audit archive set LOCATION`, or accept this if a feed has them or nobody needs them",
         ),
     })
 }

@@ -15,7 +15,7 @@ use strongroom_node::{
 
 use super::{CheckOutcome, CheckResult};
 
-const SET_BACKUP_SCHEDULE_ADVICE: &str = "run `strongroom backup schedule set PLACE`";
+const SET_BACKUP_SCHEDULE_ADVICE: &str = "run `strongroom backup schedule set LOCATION`";
 
 /// Evaluates a checklist item that each member checks locally and reports. In the message,
 /// `problem` is followed by the affected nodes.

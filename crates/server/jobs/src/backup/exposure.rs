@@ -51,7 +51,7 @@ pub fn current_exposure(core: &NodeCore) -> Option<BackupExposure> {
     let mut message =
         if is_being_copied { String::new() } else { format_exposure_message(key_versions, age_ms) };
     if progress.unreachable && key_versions > 0 {
-        message += ". Scheduled backups don't count while their place can't be read";
+        message += ". Scheduled backups don't count while their location can't be read";
     }
     Some(BackupExposure { key_versions: key_versions as u64, oldest_ms: oldest.0, message })
 }

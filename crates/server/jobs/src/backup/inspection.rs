@@ -241,7 +241,7 @@ impl BackupLocationInspector {
             if outcome.is_ok() { 0 } else { self.consecutive_failures.saturating_add(1) };
         let problem = match outcome {
             Ok(step) => return step,
-            Err(error) => format!("the place can't be checked: {error:#}"),
+            Err(error) => format!("the backup location can't be checked: {error:#}"),
         };
         (self.consecutive_failures != 1 && !progress.unreachable)
             .then_some(LogCopyStep::Unreachable(problem))

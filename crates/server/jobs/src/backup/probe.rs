@@ -96,7 +96,7 @@ pub async fn probe_before_change(
                 Reason::BackupPlaceRefused
             },
             format!(
-                "nothing was changed, because the present place and keys work, and the new ones don't: {problem}"
+                "nothing was changed, because the present location and keys work, and the new ones don't: {problem}"
             ),
         )),
     }
@@ -192,7 +192,7 @@ pub async fn handle_probe_request(
         secrets.row_cipher().decrypt_row(RowTable::BackupSchedule, PROBE_ROW_ID, &stored).ok()
     });
     let Some(TypedRow::BackupSchedule(row)) = decrypted.map(|decrypted| decrypted.row) else {
-        return Err(Status::failed_precondition("this node can't decrypt the place"));
+        return Err(Status::failed_precondition("this node can't decrypt the location to test"));
     };
     let location = ProbeTarget {
         url: &row.destination,

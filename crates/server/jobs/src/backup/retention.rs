@@ -80,7 +80,8 @@ pub(super) async fn prune_backups(
 ) -> BackupPruningOutcome {
     let refusal = |problem| BackupPruningOutcome { deleted: Vec::new(), problem: Some(problem) };
     if survey.has_fork() {
-        return refusal("the place has files of another branch: upgrade all members".to_owned());
+        let problem = "the backup location has files of another branch: upgrade all members";
+        return refusal(problem.to_owned());
     }
     let Some(plan) = plan_backup_deletions(survey, retention, newest) else {
         return refusal(format!("{newest} is not listed yet"));

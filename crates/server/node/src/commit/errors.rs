@@ -108,7 +108,7 @@ pub(crate) fn backup_store_unavailable(cause: &str) -> Status {
 pub(crate) fn backups_required(missing: strongroom_model::MissingBackups) -> Status {
     let message = format!(
         "no key can be created, imported or rotated, because {}. An administrator must run \
-         `strongroom backup schedule set PLACE`, or accept that keys are lost with the nodes: \
+         `strongroom backup schedule set LOCATION`, or accept that keys are lost with the nodes: \
          `strongroom doctor accept backups --reason TEXT`",
         missing.cause()
     );

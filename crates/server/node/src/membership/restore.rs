@@ -349,7 +349,7 @@ fn check_header(
         return Err(errors::precondition(
             Reason::BackupNotSigned,
             "a sealed node created this backup, so it has no signature, and nothing proves \
-             that it was not replaced. If you trust the place where it was kept, allow \
+             that it was not replaced. If you trust the location where it was kept, allow \
              unsigned backups (--allow-unsigned)",
         ));
     }

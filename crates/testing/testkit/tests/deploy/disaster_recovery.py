@@ -84,7 +84,7 @@ def decrypt_all():
 with open("hosts", "a") as hosts:
     hosts.writelines(f"127.0.1.{number} kms-{number}.example.org\n" for number in range(1, 5))
 sh("mkdir -p stores/first stores/second")
-os.environ |= {"PLACE": f"{here}/stores/first", "NEW_PLACE": f"{here}/stores/second"}
+os.environ |= {"LOCATION": f"{here}/stores/first", "NEW_LOCATION": f"{here}/stores/second"}
 sh("strongroom tls init --dir pki --addresses kms-1.example.org,kms-2.example.org,kms-3.example.org --write-config")
 start_site("pki")
 sh(f"strongroom --profile operator init --shares 3 --share-dir shares; cp shares/share-* .; {UNSEAL}")
@@ -107,7 +107,7 @@ say("a node is replaced")
 
 kill(1, 3, 4)
 assert "log index" in sh(COMPARE.replace("/etc/strongroom/strongroom.toml", "pki/node-1.toml"))
-os.environ["CLUSTER_ID"] = json.loads(sh("strongroom backup list $PLACE --output json"))[0]["cluster"]
+os.environ["CLUSTER_ID"] = json.loads(sh("strongroom backup list $LOCATION --output json"))[0]["cluster"]
 sh("mkdir saved-ca; cp pki/ca.pem pki/ca-key.pem saved-ca; rm -r pki")
 fails("belongs to the cluster", sh, f"CLUSTER_ID=11111111-1111-4111-8111-111111111111; {CERTIFY}")
 sh(CERTIFY)
@@ -117,13 +117,13 @@ sh("strongroom --ca saved-ca/ca.pem status")
 decrypt_all()
 say("the site is restored")
 
-sh("rm -r $PLACE")
+sh("rm -r $LOCATION")
 fails("BACKUP_STORE_UNAVAILABLE", sh, "strongroom key create")
 decrypt_all()
 sh(with_approvals(STOP_HOLDING))
 encrypt_with_a_new_version()
 sh(with_approvals(MOVE))
-os.environ["PLACE"] = os.environ["NEW_PLACE"]
+os.environ["LOCATION"] = os.environ["NEW_LOCATION"]
 say("the store is replaced")
 
 HOLDERS = "alice", "bob", "carol"
@@ -194,11 +194,11 @@ assert f"key {os.environ['KEY']} version" in merged and "by ann" in merged, merg
 fails("UNAUTHENTICATED", sh, "strongroom --token-file leaver.token key list")
 assert "Other branches have every key version" in on_terminal(CLEAN_UP, "y\n")
 decrypt_all()
-assert "forked" not in sh("strongroom status; strongroom backup verify $PLACE")
+assert "forked" not in sh("strongroom status; strongroom backup verify $LOCATION")
 say("after a rollback, one cluster decrypts the data of both branches")
 
 kill(1, 2, 3)
 start_site("new")
-asked = on_terminal(f"strongroom --profile operator backup restore $PLACE --until {before_deletion}", "y\n")
+asked = on_terminal(f"strongroom --profile operator backup restore $LOCATION --until {before_deletion}", "y\n")
 assert "ScheduleKeyDeletion" in asked and "Restore? [y/N]" in asked, asked
 say("a point from before the fork is restored")

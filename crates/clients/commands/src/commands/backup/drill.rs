@@ -38,8 +38,8 @@ Example:
   strongroom backup drill s3://backups/strongroom --share-file share-1.txt --share-file share-2.txt")]
 pub(crate) struct DrillArgs {
     /// Backup location (a directory or s3://BUCKET/PREFIX), or one backup in it
-    #[arg(value_name = "PLACE")]
-    place: OsString,
+    #[arg(value_name = "LOCATION")]
+    location: OsString,
     /// Fail if the backups lag further behind the live cluster than the schedule allows; needs an
     /// auditor's or administrator's token
     #[arg(long, conflicts_with = "until")]
@@ -88,8 +88,9 @@ async fn run_restore_drill(
         None => None,
     };
     let began = Instant::now();
-    let (location, catalog) =
-        BackupLocationArg::resolve(&args.place, &args.store, environment)?.read_catalog().await?;
+    let (location, catalog) = BackupLocationArg::resolve(&args.location, &args.store, environment)?
+        .read_catalog()
+        .await?;
     let mut feeder = BackupFeeder {
         location: &location,
         catalog: &catalog,
@@ -141,7 +142,7 @@ async fn run_restore_drill(
         "The drill took {seconds:.1} s, of which the replay took {replay_seconds:.1} s."
     ))?;
     if args.compare {
-        output.print_text("The place has all that the cluster's schedule promises.")?;
+        output.print_text("The backup location has all that the cluster's schedule promises.")?;
     } else {
         eprintln!("{TRUNCATION_WARNING} --compare does that.");
     }
@@ -212,7 +213,7 @@ impl<'a> LiveCluster<'a> {
         }
         ensure!(
             problem.is_empty(),
-            "the place restores until {}, which is behind the live cluster: {problem}. See `strongroom backup schedule show`",
+            "the backup location restores until {}, which is behind the live cluster: {problem}. See `strongroom backup schedule show`",
             replayed.describe_point()
         );
         Ok(())

@@ -73,15 +73,15 @@ pub(crate) struct RestoreArgs {
     /// Ids or ARNs of keys, or ids of KMIP objects
     #[arg(value_name = "KEY_ID", required_unless_present = "missing", value_parser = parse_key_id)]
     wanted: Vec<KeyId>,
-    /// Restore all keys that the cluster lacks, unless it or the backup's timeline deleted them.
-    /// Then offer that timeline's other changes as a plan. Also needs an administrator's token
+    /// Restore all keys that the cluster lacks, unless it or the backup's branch deleted them.
+    /// Then offer that branch's other changes as a plan. Also needs an administrator's token
     #[arg(long, conflicts_with = "until")]
     missing: bool,
     /// Run the plan's steps with these ids
     #[arg(long, value_name = "ID", value_delimiter = ',', requires = "missing")]
     allow: Vec<String>,
     /// Backup location (a directory or s3://BUCKET/PREFIX), or one backup
-    #[arg(long, value_name = "PLACE", required = true)]
+    #[arg(long, value_name = "LOCATION", required = true)]
     from: Option<OsString>,
     /// User who will own a restored KMIP object [default: the one who had it]
     #[arg(long, value_name = "USER")]
@@ -217,7 +217,7 @@ pub(crate) async fn run(
     Ok(if is_complete { EXIT_SUCCESS } else { EXIT_INCOMPLETE })
 }
 
-/// Compares the running cluster with the end of the timeline. A fresh backup, which is not stored,
+/// Compares the running cluster with the end of the branch. A fresh backup, which is not stored,
 /// stands for the cluster.
 async fn compare_with_cluster(
     search: &mut KeySearch<'_, LocalReplayer<'_>>,

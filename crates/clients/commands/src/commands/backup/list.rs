@@ -31,8 +31,8 @@ Example:
   strongroom backup list s3://backups/strongroom --endpoint https://minio.example:9000")]
 pub(crate) struct ListArgs {
     /// Backup location: a directory, or s3://BUCKET/PREFIX
-    #[arg(value_name = "PLACE")]
-    place: OsString,
+    #[arg(value_name = "LOCATION")]
+    location: OsString,
     #[command(flatten)]
     store: StoreArgs,
 }
@@ -74,10 +74,10 @@ struct BackupListItem {
     /// The id of the backup's cluster history, which began with `init` or a restore.
     #[serde(skip_serializing_if = "Option::is_none")]
     history: Option<String>,
-    /// The timelines whose restore can start from this backup.
+    /// The branches whose restore can start from this backup.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     branches: Vec<String>,
-    /// The timelines in `branches` that are leaves, which no other timeline continues.
+    /// The branches in `branches` that are leaves, which no other branch continues.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     ends: Vec<String>,
     /// Whether the backup has a signature. One that a sealed node created has none.
@@ -122,13 +122,13 @@ impl BackupListItem {
 }
 
 /// Runs `strongroom backup list`: prints the backups in a location, and the times to which each
-/// timeline can be restored.
+/// branch can be restored.
 pub(crate) async fn list(
     args: &ListArgs,
     environment: &Environment,
     output: Output,
 ) -> anyhow::Result<u8> {
-    let archive = match BackupLocationArg::resolve(&args.place, &args.store, environment)? {
+    let archive = match BackupLocationArg::resolve(&args.location, &args.store, environment)? {
         BackupLocationArg::Archive { archive, name: None, .. } => archive,
         _ => bail!("give a directory that exists, or s3://BUCKET/PREFIX"),
     };
@@ -189,7 +189,7 @@ pub(crate) async fn list(
     Ok(code)
 }
 
-/// Adds the backups of a timeline to `listed`, and returns lines that describe the times to which
+/// Adds the backups of a branch to `listed`, and returns lines that describe the times to which
 /// it can be restored.
 async fn list_timeline(
     location: &StorageLocation,

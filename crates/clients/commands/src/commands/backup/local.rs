@@ -53,7 +53,7 @@ pub struct NewSecrets {
     pub holders: Vec<ShareRecipient>,
     /// The CAs of the compromised cluster.
     pub exposed_cas: Vec<CertificateId>,
-    /// The key versions that only a later state, or another timeline, has.
+    /// The key versions that only a later state, or another branch, has.
     pub lost_versions: Vec<(KeyId, KeyVersion)>,
 }
 

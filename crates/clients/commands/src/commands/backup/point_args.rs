@@ -5,14 +5,14 @@ use strongroom_restore_plan::RestoreLimit;
 
 use crate::times::parse_point_in_time;
 
-/// Which point of a place is restored.
+/// Which point of a backup location is restored.
 #[derive(Args)]
 pub(super) struct RestorePointArgs {
     /// Restore only up to this time (2026-11-23T18:00:00Z, or 2h for two hours ago), or up to the
     /// audit event with this sequence number
     #[arg(long, value_name = "TIME|EVENT", value_parser = parse_until)]
     pub(super) until: Option<RestoreLimit>,
-    /// Timeline (branch) to restore, if the backup location has several; `strongroom backup list`
+    /// Branch to restore, if the backup location has several; `strongroom backup list`
     /// shows them
     #[arg(long, value_name = "ID", value_parser = parse_branch_id)]
     pub(super) branch: Option<String>,
@@ -21,7 +21,7 @@ pub(super) struct RestorePointArgs {
     pub(super) allow_unsigned: bool,
 }
 
-/// Parses the id of a backup timeline, as given with `--branch`.
+/// Parses the id of a backup branch, as given with `--branch`.
 pub(super) fn parse_branch_id(text: &str) -> Result<String, &'static str> {
     let id = text.trim().to_ascii_lowercase();
     if id.is_empty() { Err("give an id that `strongroom backup list` shows") } else { Ok(id) }

@@ -12,8 +12,9 @@ use crate::{
 };
 
 /// A reminder that nothing in a backup location proves where its log really ends.
-pub(super) const TRUNCATION_WARNING: &str = "Unless this place has Object Lock, whoever can delete there can remove its newest files \
-    unnoticed. Check that the last time is the one that you expect.";
+pub(super) const TRUNCATION_WARNING: &str = "Unless this backup location has Object Lock, whoever \
+    can delete there can remove its newest files unnoticed. Check that the last time is the one \
+    that you expect.";
 
 /// Prints a warning about a backup or restore to standard error, escaped for the terminal.
 pub(super) fn print_warning(warning: &str) {

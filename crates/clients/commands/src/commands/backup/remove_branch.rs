@@ -1,4 +1,4 @@
-//! `strongroom backup remove-branch`: deletes the files of one timeline from a backup location.
+//! `strongroom backup remove-branch`: deletes the files of one branch from a backup location.
 
 use std::{collections::BTreeSet, ffi::OsString};
 
@@ -30,19 +30,19 @@ use crate::{
 #[derive(Args)]
 #[command(after_help = "\
 Before it deletes anything, the command shows the key versions and changes that only this
-timeline has. Restore what you need first, with `strongroom key restore --missing`. Don't remove
-the timeline that `strongroom backup schedule show` names: the live cluster writes to it.
+branch has. Restore what you need first, with `strongroom key restore --missing`. Don't remove
+the branch that `strongroom backup schedule show` names: the live cluster writes to it.
 
-The files from before the fork are kept, because another timeline continues from them. No
+The files from before the fork are kept, because another branch continues from them. No
 schedule deletes them: run this command again when you no longer need them.
 
 Example:
   strongroom backup remove-branch s3://backups/strongroom --branch 5af677c1")]
 pub(crate) struct RemoveArgs {
     /// Backup location: a directory, or s3://BUCKET/PREFIX
-    #[arg(value_name = "PLACE")]
-    place: OsString,
-    /// Timeline (branch) to delete, as `strongroom backup list` shows it
+    #[arg(value_name = "LOCATION")]
+    location: OsString,
+    /// Branch to delete, as `strongroom backup list` shows it
     #[arg(long, value_name = "ID", value_parser = parse_branch_id)]
     branch: String,
     /// Delete without asking, even if key versions or revocations are lost
@@ -52,7 +52,7 @@ pub(crate) struct RemoveArgs {
     store: StoreArgs,
 }
 
-/// Runs `strongroom backup remove-branch`: shows which key versions and changes only this timeline has,
+/// Runs `strongroom backup remove-branch`: shows which key versions and changes only this branch has,
 /// and deletes its files after confirmation.
 pub(crate) async fn run(
     args: &RemoveArgs,
@@ -61,7 +61,7 @@ pub(crate) async fn run(
     restore: Box<dyn LocalRestore>,
 ) -> anyhow::Result<u8> {
     let BackupLocationArg::Archive { archive: location, name: None, .. } =
-        BackupLocationArg::resolve(&args.place, &args.store, environment)?
+        BackupLocationArg::resolve(&args.location, &args.store, environment)?
     else {
         bail!("give a directory that exists, or s3://BUCKET/PREFIX");
     };
@@ -128,7 +128,7 @@ pub(crate) async fn run(
     Ok(EXIT_SUCCESS)
 }
 
-/// Returns the other timelines whose files are stored under the same timeline id as those of
+/// Returns the other branches whose files are stored under the same branch id as those of
 /// `branch`.
 fn siblings<'a>(
     timelines: &'a VerifiedTimelines,
@@ -137,7 +137,7 @@ fn siblings<'a>(
     timelines.branches.iter().filter(|other| other.folder == branch.folder && other.id != branch.id)
 }
 
-/// Returns the visible files to delete with `branch`: those that no other timeline needs.
+/// Returns the visible files to delete with `branch`: those that no other branch needs.
 fn paths_to_delete(
     location: &StorageLocation,
     timelines: &VerifiedTimelines,
@@ -147,7 +147,7 @@ fn paths_to_delete(
     let mut staying: BTreeSet<_> =
         other_leaves.flat_map(|other| paths_newest_first(location, other)).collect();
     if branch.is_leaf() {
-        // If two clusters wrote under one timeline id, the headers put the fork too late.
+        // If two clusters wrote under one branch id, the headers put the fork too late.
         let mut keepers: Vec<_> = siblings(timelines, branch).collect();
         if keepers.is_empty() {
             keepers.push(branch);
@@ -163,7 +163,7 @@ fn paths_to_delete(
     own
 }
 
-/// Returns the paths of a timeline's files, newest first, so that an interrupted removal leaves no
+/// Returns the paths of a branch's files, newest first, so that an interrupted removal leaves no
 /// gap.
 fn paths_newest_first(location: &StorageLocation, branch: &BackupTimeline) -> Vec<String> {
     let segments = branch.segment_folder(location);
@@ -175,7 +175,7 @@ fn paths_newest_first(location: &StorageLocation, branch: &BackupTimeline) -> Ve
 }
 
 /// Returns what would be lost: the changes of `branch`, and the key versions in its last state or in
-/// one of the backups to be deleted, as far as no other leaf timeline has them.
+/// one of the backups to be deleted, as far as no other leaf branch has them.
 async fn only_in(
     feeder: &mut BackupFeeder<'_, impl Replayer>,
     timelines: &VerifiedTimelines,
@@ -189,7 +189,7 @@ async fn only_in(
     let ids = |losses: &RestorePreview| {
         BTreeSet::from_iter(losses.lost_versions.iter().map(|it| (it.key_id.clone(), it.version)))
     };
-    // An earlier backup can only add versions that the timeline has deleted since.
+    // An earlier backup can only add versions that the branch has deleted since.
     let mut deleted = Vec::new();
     let replayed = feeder.restore(branch, None, &[]).await;
     let can_replay = replayed.inspect_err(|it| uncertainties.push(format!("{it:#}"))).is_ok();

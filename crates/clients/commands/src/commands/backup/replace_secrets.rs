@@ -46,8 +46,8 @@ Example:
       --old-ca ca.pem --to new-backups --share-dir new-shares")]
 pub(crate) struct ReplaceSecretsArgs {
     /// Location of the old backups (a directory or s3://BUCKET/PREFIX), or one backup in it
-    #[arg(value_name = "PLACE")]
-    place: OsString,
+    #[arg(value_name = "LOCATION")]
+    location: OsString,
     /// A new or empty directory for the new backup
     #[arg(long, value_name = "DIR")]
     to: PathBuf,
@@ -104,8 +104,8 @@ pub(crate) async fn run(
     let old_shares = Vec::from_iter(old_shares.iter().map(|share| share.as_str()));
     let destination = Destination::prepare(args, &shares::share_file_names(&holders, count))?;
 
-    let place = BackupLocationArg::resolve(&args.place, &args.store, environment)?;
-    let (location, catalog) = place.read_catalog().await?;
+    let argument = BackupLocationArg::resolve(&args.location, &args.store, environment)?;
+    let (location, catalog) = argument.read_catalog().await?;
     let mut feeder = BackupFeeder {
         location: &location,
         catalog: &catalog,
@@ -179,7 +179,7 @@ impl Destination {
         let is_content = |name: &str| !name.starts_with('.') && name != "lost+found";
         ensure!(
             !fs::read_dir(&to)?.flatten().any(|it| is_content(&it.file_name().to_string_lossy())),
-            "{} is not empty: the new backup needs a place of its own",
+            "{} is not empty: the new backup needs a directory of its own",
             args.to.display()
         );
 

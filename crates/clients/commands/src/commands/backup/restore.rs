@@ -47,7 +47,7 @@ Make sure that no node of the old cluster is still running: it would continue as
 cluster.
 
 Given a backup location, the command restores the newest backup and replays the log that follows
-it. Given a file, it restores only that file. If the location has several timelines, the command
+it. Given a file, it restores only that file. If the location has several branches, the command
 shows what each one lacks, and you choose one with --branch.
 
 Examples:
@@ -269,8 +269,8 @@ async fn restore_from_file(
     let length = summary.as_ref().map(|summary| summary.bytes);
     if summary.is_some_and(|it| it.preamble.signature.is_empty()) && !args.point.allow_unsigned {
         bail!(
-            "the backup has no signature, because a sealed node created it. If you trust the place \
-             where it was kept, use --allow-unsigned"
+            "the backup has no signature, because a sealed node created it. If you trust the \
+             location where it was kept, use --allow-unsigned"
         );
     }
     let mut upload = RestoreUpload::new(session, args.point.allow_unsigned).await?;

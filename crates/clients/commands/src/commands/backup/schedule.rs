@@ -251,7 +251,7 @@ async fn change_schedule(
 }
 
 /// Runs `backup acknowledge-fork`, which clears the alert about a fork of the backups. The other
-/// timeline is not deleted.
+/// branch is not deleted.
 pub(super) async fn acknowledge_fork(session: &CommandSession) -> anyhow::Result<()> {
     let request = SetBackupScheduleRequest { acknowledge_fork: true, ..<_>::default() };
     with_spinner(session.output, "asking the cluster", session.call(request)).await?;

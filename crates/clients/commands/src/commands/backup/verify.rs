@@ -61,35 +61,37 @@ pub(crate) async fn run_backup_verify(
         .then(tempfile::tempfile)
         .transpose()
         .context("can't create a temporary file: set TMPDIR")?;
-    let summary =
-        match (BackupLocationArg::resolve(&args.file, &args.store, environment)?, &mut copy) {
-            (BackupLocationArg::File(path), copy) => {
-                verify_and_copy_file(&path, output, copy.as_mut())?
+    let summary = match (
+        BackupLocationArg::resolve(&args.file, &args.store, environment)?,
+        &mut copy,
+    ) {
+        (BackupLocationArg::File(path), copy) => {
+            verify_and_copy_file(&path, output, copy.as_mut())?
+        }
+        (BackupLocationArg::Archive { archive, name: Some(name), .. }, None) => {
+            verify_archived(&archive, &name, output).await?
+        }
+        (BackupLocationArg::Archive { archive, name: Some(name), .. }, Some(copy)) => {
+            let (mut parts, mut check) =
+                (archive.read(&name, 0, None).await?, BackupStreamVerifier::default());
+            while let Some(part) = parts.try_next().await? {
+                check.update(&part)?;
+                copy.write_all(&part)?;
             }
-            (BackupLocationArg::Archive { archive, name: Some(name), .. }, None) => {
-                verify_archived(&archive, &name, output).await?
-            }
-            (BackupLocationArg::Archive { archive, name: Some(name), .. }, Some(copy)) => {
-                let (mut parts, mut check) =
-                    (archive.read(&name, 0, None).await?, BackupStreamVerifier::default());
-                while let Some(part) = parts.try_next().await? {
-                    check.update(&part)?;
-                    copy.write_all(&part)?;
-                }
-                check.finish()?
-            }
-            (BackupLocationArg::Archive { archive, .. }, None) => {
-                return super::verify_location::verify_backup_location(
-                    &archive,
-                    output,
-                    super::local::open(run_server),
-                )
-                .await;
-            }
-            (BackupLocationArg::Archive { folder, .. }, Some(_)) => anyhow::bail!(
-                "to try shares on a whole place, run `strongroom backup drill {folder}` with them"
-            ),
-        };
+            check.finish()?
+        }
+        (BackupLocationArg::Archive { archive, .. }, None) => {
+            return super::verify_location::verify_backup_location(
+                &archive,
+                output,
+                super::local::open(run_server),
+            )
+            .await;
+        }
+        (BackupLocationArg::Archive { folder, .. }, Some(_)) => anyhow::bail!(
+            "to try shares on a whole backup location, run `strongroom backup drill {folder}` with them"
+        ),
+    };
     if let Some((mut copy, shares)) = copy.zip(shares) {
         copy.rewind()?;
         run_server(ServerCommand::OpenBackup(copy, shares))?;

@@ -1,4 +1,4 @@
-//! `strongroom backup verify PLACE`: verifies every byte of every backup and log segment in a
+//! `strongroom backup verify LOCATION`: verifies every byte of every backup and log segment in a
 //! backup location, and that they form an unbroken chain.
 
 use anyhow::ensure;
@@ -25,15 +25,15 @@ use crate::{
     times::time_text,
 };
 
-/// The result of verifying one timeline: how many of its files are intact, and how far a restore
+/// The result of verifying one branch: how many of its files are intact, and how far a restore
 /// reaches.
 #[derive(Default, Serialize)]
 struct VerifiedTimelineView {
-    /// The id of the cluster history, begun by `init` or a restore, that the timeline belongs to.
+    /// The id of the cluster history, begun by `init` or a restore, that the branch belongs to.
     history: String,
-    /// The id of the backup timeline.
+    /// The id of the backup branch.
     branch: String,
-    /// Whether the timeline is a leaf: it has log entries that no other timeline continues.
+    /// Whether the branch is a leaf: it has log entries that no other branch continues.
     is_end: bool,
     /// The number of full backups that are intact.
     backups: u64,
@@ -56,7 +56,7 @@ struct BackupLocationVerifier<'a> {
     notes: Vec<String>,
 }
 
-/// Verifies every timeline, prints how far each can be restored, and fails if the location is
+/// Verifies every branch, prints how far each can be restored, and fails if the location is
 /// damaged, forked or empty.
 pub(super) async fn verify_backup_location(
     location: &StorageLocation,
@@ -154,19 +154,19 @@ pub(super) async fn verify_backup_location(
     catalog.failed_listing.iter().for_each(|problem| print_warning(problem));
     if let Some(first) = problems.first() {
         ensure!(is_damaged, "{first}");
-        anyhow::bail!("the place is damaged; problem 1 of {}: {first}", problems.len());
+        anyhow::bail!("the backup location is damaged; problem 1 of {}: {first}", problems.len());
     }
     if catalog.failed_listing.is_some() {
         return Ok(EXIT_INCOMPLETE);
     }
-    ensure!(!histories.is_empty(), "there is no backup in this place");
+    ensure!(!histories.is_empty(), "there is no backup in this location");
     eprintln!("{TRUNCATION_WARNING}");
     Ok(EXIT_SUCCESS)
 }
 
 impl BackupLocationVerifier<'_> {
     /// Reports each case in which a restore would need the user to choose a cluster history or a
-    /// timeline.
+    /// branch.
     fn report_ambiguities(&mut self, catalog: &BackupCatalog) {
         let histories = catalog.histories();
         for (id, timelines) in &histories {
@@ -189,7 +189,7 @@ impl BackupLocationVerifier<'_> {
         }
     }
 
-    /// Verifies a timeline's backups and log segments, records the problems, and returns how far a
+    /// Verifies a branch's backups and log segments, records the problems, and returns how far a
     /// restore reaches.
     async fn verify_timeline(
         &mut self,
@@ -240,7 +240,7 @@ impl BackupLocationVerifier<'_> {
         Ok(verified)
     }
 
-    /// Checks that a timeline's log segments are signed like `backup`, agree with each other and
+    /// Checks that a branch's log segments are signed like `backup`, agree with each other and
     /// leave no gap. Updates `verified`.
     async fn verify_log_segments(
         &mut self,

@@ -40,7 +40,7 @@ impl Install {
         ensure!(
             is_trial || file.decides_about_backups(),
             "the file has no backups, so the cluster would create no key. Under [cluster], add \
-             `backups = {{ destination = \"PLACE\" }}`. To run without backups, add \
+             `backups = {{ destination = \"LOCATION\" }}`. To run without backups, add \
              `accepted_risks = {{ backups = \"REASON\" }}` there instead"
         );
         Ok(install)

@@ -293,8 +293,8 @@ impl ReplayedState {
         ensure!(
             header.state_hash.as_ref().is_none_or(|expected| *expected == hash),
             SegmentMismatch(format!(
-                "it leads to another state than the cluster had at entry {}: move it out of the place, \
-             and restore what is before it",
+                "it leads to another state than the cluster had at entry {}: move it out of the \
+                 backup location, and restore what is before it",
                 header.last.index
             ))
         );

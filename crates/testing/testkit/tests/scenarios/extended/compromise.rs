@@ -65,7 +65,7 @@ impl Desk {
         let mut shell = Command::new("bash");
         shell.args(["-e", "-o", "pipefail", "-c", script]).current_dir(self.0.path());
         shell.env("PATH", path).env("TMPDIR", self.path("tmp"));
-        shell.env("PLACE", self.path("places/old")).env("NEW_PLACE", self.path("places/new"));
+        shell.env("LOCATION", self.path("places/old")).env("NEW_LOCATION", self.path("places/new"));
         shell.env("ARCHIVE", self.path("archive"));
         shell
     }

@@ -63,7 +63,7 @@ struct BackupScheduleView<'a> {
     log_problem: &'a str,
     /// The last `log_problem`, after it has been resolved.
     mended_problem: &'a str,
-    /// The id of the backup timeline that the cluster writes to.
+    /// The id of the backup branch that the cluster writes to.
     branch: &'a str,
     /// The file that revealed a fork of the backups. Empty if there is no fork, or if it was
     /// acknowledged.
@@ -75,7 +75,7 @@ struct BackupScheduleView<'a> {
     oldest_ms: u64,
     /// How many restore points have disappeared early, and were not acknowledged.
     vanished_restore_points: u64,
-    /// The id of another timeline that has advanced. Empty if there is none, or if it was
+    /// The id of another branch that has advanced. Empty if there is none, or if it was
     /// acknowledged.
     other_writer: &'a str,
     /// What keeps deleted key material from counting as destroyed. Empty if nothing does.

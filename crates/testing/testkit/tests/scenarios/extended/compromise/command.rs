@@ -11,7 +11,7 @@ const NEW_SHARES: &str = "--share-file new-shares/share-1.txt --share-file new-s
 
 fn replace_secrets(flags: &str) -> String {
     format!(
-        "exec strongroom backup replace-secrets $PLACE {OLD_SHARES} --old-ca ca.pem --to new-backup \
+        "exec strongroom backup replace-secrets $LOCATION {OLD_SHARES} --old-ca ca.pem --to new-backup \
          --share-dir new-shares --shares 3 --threshold 2 {flags}"
     )
 }
@@ -85,7 +85,7 @@ fn bad_input_is_refused_and_nothing_is_replaced() {
     let with = |from, to| replace_secrets("").replace(from, to);
     desk.expect(&with("--share-file share-2.txt", ""), false, "it needs 2");
     desk.expect(&with("--old-ca ca.pem", "--old-ca share-1.txt"), false, "--old-ca");
-    desk.expect(&with("--to new-backup", "--to $PLACE"), false, "is not empty");
+    desk.expect(&with("--to new-backup", "--to $LOCATION"), false, "is not empty");
     desk.expect(&with("--share-dir new-shares", "--share-dir ."), false, "share-1.txt exists");
     desk.expect(&with("--threshold 2", "--threshold 4"), false, "higher than");
     desk.expect(&with("--to new-backup", "--to new-shares"), false, "outside of --to");
@@ -116,11 +116,11 @@ async fn lost_version_numbers_stay_unused_and_the_old_ca_and_an_early_destructio
     let created = desk.run(
         &old,
         &root,
-        "strongroom key create --alias orders >&2; strongroom backup create $PLACE --json",
+        "strongroom key create --alias orders >&2; strongroom backup create $LOCATION --json",
     );
     let last_event =
         serde_json::from_str::<Value>(&created).unwrap()["audit_size"].as_u64().unwrap() - 1;
-    desk.run(&old, &root, "strongroom key rotate orders; strongroom key rotate orders; strongroom backup create $PLACE");
+    desk.run(&old, &root, "strongroom key rotate orders; strongroom key rotate orders; strongroom backup create $LOCATION");
     let until = format!("--until {last_event}");
     desk.expect(&replace_secrets(&until), false, "version 3");
     desk.expect(&replace_secrets(&format!("{until} --yes")), true, "version 3");

@@ -310,7 +310,7 @@ async fn what_comes_out_of_a_backup_of_the_compromised_cluster_holds_up_the_reco
     let old_root = old.cluster.init_secrets().administrator_token;
     desk.open_shop(&old.cluster);
     let database = KmipTestClient::create(&old.cluster, "database").await.unwrap();
-    desk.run(&old.cluster, &old_root, "strongroom backup create $PLACE");
+    desk.run(&old.cluster, &old_root, "strongroom backup create $LOCATION");
     let symmetric = new_key(&old, "--alias later");
     let signer = new_key(&old, "--spec ECC_NIST_P256 --usage SIGN_VERIFY");
     let object = database.register("tables", &[7; 32]).await.unwrap();
