@@ -3,6 +3,7 @@
 mod alias_history;
 pub(crate) mod aliases;
 pub(crate) mod announcement;
+mod capabilities;
 mod configuration;
 mod creation;
 pub(crate) mod deleted;
@@ -29,6 +30,7 @@ mod views;
 mod words;
 
 pub use alias_history::earlier_key_of_alias;
+pub use capabilities::inapplicable_operations;
 pub use configuration::{ConfigureKey, configure_key};
 pub use creation::{CreateKey, create_key};
 pub use description::{KeyDescription, update_key_description};

@@ -217,6 +217,7 @@ pub use keys::deletion::{
 };
 pub use keys::digests::set_digest_recording;
 pub use keys::earlier_key_of_alias;
+pub use keys::inapplicable_operations;
 pub use keys::import::{
     DeleteImportedKeyMaterial, DeletedMaterial, GetParametersForImport, ImportKeyMaterial,
     ImportType, ImportedKey, IssuedImportParameters, delete_imported_key_material,

@@ -48,4 +48,8 @@ pub struct DeniedOperationsQuery {
     pub key_id: String,
     /// The node stores here the operations for which every request would be denied.
     pub denied: std::sync::Arc<std::sync::OnceLock<Vec<strongroom_operations::Operation>>>,
+    /// The node stores here the operations that the key's state or kind rules out, each with the
+    /// message of its refusal.
+    pub inapplicable:
+        std::sync::Arc<std::sync::OnceLock<Vec<(strongroom_operations::Operation, String)>>>,
 }

@@ -92,11 +92,6 @@ pub fn schedule_key_deletion(
         event,
         key_for_management(&mut reader, caller, access_request, &request.key)?
     );
-    if let Some(regions) = key.multi_region.as_ref().filter(|regions| regions.is_primary())
-        && !regions.others.is_empty()
-    {
-        return Ok(reader.refuse(event, Refusal::KeyHasReplicas { key: key.id }));
-    }
     let alias = request.alias.as_ref();
     let alias_deletion =
         alias.map(|name| AliasDeletion::prepare_with_key(&mut reader, caller, name, &key));

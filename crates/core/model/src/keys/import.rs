@@ -30,10 +30,10 @@ use crate::{
     decision::{DecisionReader, DecisionWriter, or_return},
     decision_context::DecisionContext,
     errors::Refusal,
-    keys::{schedule::KeyChange, states::require_state},
+    keys::{capabilities::require_support, schedule::KeyChange, states::require_state},
     references::KeyReference,
     rows::{
-        Key, KeyImports, KeyOrigin, KeyState, RestoredKeyVersion,
+        Key, KeyImports, KeyState, RestoredKeyVersion,
         read::{FoundRow, ReadError},
         tables::{RowId, RowTable},
     },
@@ -49,12 +49,8 @@ fn key_for_import(
 ) -> CheckedResource<(FoundRow<Key>, KeyImports)> {
     let operation = access_request.operation;
     let (key, proof) = or_return!(permitted_key(reader, caller, access_request, reference)?);
-    if key.origin != KeyOrigin::External {
-        return Ok(Err(Refusal::UnsupportedOperation { key: key.id, operation }));
-    }
-    if let Err(refusal) = require_state(&key, operation) {
-        return Ok(Err(refusal));
-    }
+    or_return!(require_support(&key, operation));
+    or_return!(require_state(&key, operation));
     let imports = reader.find::<KeyImports>(RowId::key(key.id))?;
     let imports = imports.map(|imports| KeyImports::clone(&imports)).unwrap_or_default();
     Ok(Ok(((key, imports), proof)))

@@ -1,7 +1,5 @@
 //! Finds the key that a request names, with the checks that all management operations share.
 
-use strongroom_audit::Operation;
-
 use crate::{
     access::{
         AuthenticatedCaller,
@@ -9,13 +7,13 @@ use crate::{
     },
     decision::DecisionReader,
     errors::Refusal,
-    keys::states::require_state,
+    keys::capabilities::require_manageable,
     references::KeyReference,
     rows::{Key, KeyManager, read::FoundRow},
 };
 
 /// Finds the key that a management request names. Checks that the caller may perform the operation,
-/// that callers may manage the key in this way, and that its state allows the operation.
+/// and that the key's state and kind allow it.
 pub(crate) fn key_for_management<'a>(
     reader: &mut DecisionReader<'_>,
     caller: &AuthenticatedCaller,
@@ -29,14 +27,7 @@ pub(crate) fn key_for_management<'a>(
     }
     let key = permitted_key(reader, caller, access_request, reference)?;
     Ok(key.and_then(|(key, proof)| {
-        // After a leak, the versions of a service's key must be replaced like those of any other.
-        if !matches!(
-            access_request.operation,
-            Operation::RotateKeyOnDemand | Operation::RetireKeyVersions
-        ) {
-            require_customer_managed(&key)?;
-        }
-        require_state(&key, access_request.operation)?;
+        require_manageable(&key, access_request.operation)?;
         Ok((key, proof))
     }))
 }

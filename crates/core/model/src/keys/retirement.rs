@@ -6,7 +6,6 @@
 
 use strongroom_audit::Operation;
 use strongroom_base::KeyVersion;
-use strongroom_crypto::KeySpec;
 
 use super::key_for_management;
 use crate::{
@@ -61,9 +60,6 @@ pub(super) fn key_for_retirement(
 ) -> CheckedResource<FoundRow<Key>> {
     const OPERATION: Operation = Operation::RetireKeyVersions;
     let (key, proof) = or_return!(key_for_management(reader, caller, OPERATION, reference)?);
-    if key.spec != KeySpec::SymmetricDefault {
-        return Ok(Err(Refusal::UnsupportedOperation { key: key.id, operation: OPERATION }));
-    }
     if !(KeyVersion::FIRST..=key.current_version).contains(&min_decryption_version) {
         let problem = FieldProblem::OutOfRange { min: 1, max: key.current_version.0.into() };
         return Ok(Err(Refusal::invalid(VERSION_FIELD, problem)));

@@ -7,7 +7,7 @@
 
 use strongroom_audit::Operation;
 use strongroom_base::{KeyId, KeyVersion, MaterialId, UnixMillis, limits};
-use strongroom_crypto::{Entropy, KeyMaterial, KeySpec};
+use strongroom_crypto::{Entropy, KeyMaterial};
 
 use crate::{
     access::{
@@ -24,7 +24,7 @@ use crate::{
     errors::{FieldProblem, QuotaKind, Refusal},
     events::{EventDraft, facts},
     keys::{
-        import::with_import_state, key_for_management, multi_region::with_updated_regions,
+        capabilities::require_support, import::with_import_state, key_for_management, multi_region::with_updated_regions,
         schedule::KeyChange,
     },
     references::KeyReference,
@@ -119,7 +119,7 @@ impl RotationSetting {
         let detail = self.detail();
         let access_request =
             AccessRequest { details: detail.as_slice(), ..self.operation().into() };
-        key_for_rotation(reader, caller, access_request, reference)
+        key_for_management(reader, caller, access_request, reference)
     }
 
     /// Returns whether `key` has another period, or none.
@@ -140,38 +140,6 @@ impl RotationSetting {
         let multi_region =
             key.multi_region.clone().map(|regions| regions.with_next_generation(ctx.cluster_time));
         Key { rotation: self.0, multi_region, ..key }
-    }
-}
-
-/// Finds the key that a rotation request names. Checks the caller's access, and that the key
-/// supports the operation and is not a replica.
-fn key_for_rotation(
-    reader: &mut DecisionReader<'_>,
-    caller: &AuthenticatedCaller,
-    access_request: AccessRequest<'_>,
-    reference: &KeyReference,
-) -> CheckedResource<FoundRow<Key>> {
-    let key = key_for_management(reader, caller, access_request, reference)?;
-    Ok(key.and_then(|(key, proof)| {
-        require_rotation_support(&key, access_request.operation)?;
-        // Replicas follow the primary key's rotation.
-        match key.multi_region.as_ref().filter(|regions| !regions.is_primary()) {
-            Some(regions) => Err(regions.primary_only_refusal(key.id, access_request.operation)),
-            None => Ok((key, proof)),
-        }
-    }))
-}
-
-/// Refuses a key that can't rotate in this way. Only symmetric keys rotate, and those with imported
-/// material only on demand.
-pub(super) fn require_rotation_support(key: &Key, operation: Operation) -> Result<(), Refusal> {
-    // An imported key can't rotate automatically, because only its owner has the next material.
-    let is_automatic =
-        matches!(operation, Operation::EnableKeyRotation | Operation::DisableKeyRotation);
-    if key.spec == KeySpec::SymmetricDefault && (key.origin == KeyOrigin::AwsKms || !is_automatic) {
-        Ok(())
-    } else {
-        Err(Refusal::UnsupportedOperation { key: key.id, operation })
     }
 }
 
@@ -239,14 +207,9 @@ pub fn rotate_key_on_demand(
     let (key, proof) = or_refuse!(
         reader,
         event,
-        key_for_rotation(&mut reader, caller, OPERATION.into(), reference)?
+        key_for_management(&mut reader, caller, OPERATION, reference)?
     );
-    if key.highest_version().0 >= limits::VERSIONS_ON_DEMAND_MAX {
-        return Ok(reader.refuse(event, Refusal::LimitExceeded(QuotaKind::Versions)));
-    }
-    if key.multi_region.as_ref().is_some_and(|regions| !regions.can_rotate()) {
-        return Ok(reader.refuse(event, Refusal::RotationInProgress { key: key.id }));
-    }
+    or_refuse!(reader, event, require_room_for_version(&key));
     if key.origin == KeyOrigin::External {
         return rotate_imported(reader, proof, event, &key);
     }
@@ -258,6 +221,31 @@ pub fn rotate_key_on_demand(
     Ok(writer.allow(event.version(version), ctx.cluster.key_arn(key.id)))
 }
 
+/// Refuses a key that has too many versions, or whose last rotation has not reached all regions.
+pub(super) fn require_room_for_version(key: &Key) -> Result<(), Refusal> {
+    if key.highest_version().0 >= limits::VERSIONS_ON_DEMAND_MAX {
+        return Err(Refusal::LimitExceeded(QuotaKind::Versions));
+    }
+    if key.multi_region.as_ref().is_some_and(|regions| !regions.can_rotate()) {
+        return Err(Refusal::RotationInProgress { key: key.id });
+    }
+    Ok(())
+}
+
+/// Returns the material that was imported for a key's next version.
+pub(super) fn next_imported_material<'a>(
+    ctx: &DecisionContext<'_>,
+    key: &Key,
+    imports: &'a KeyImports,
+) -> Result<&'a ImportedMaterial, Refusal> {
+    // Material that has expired and is about to be deleted would make the key unusable.
+    let now = ctx.latest_time();
+    imports
+        .material(KeyVersion(key.current_version.0 + 1))
+        .filter(|material| material.valid_to.is_none_or(|end| now < end))
+        .ok_or(Refusal::NoNewMaterial { key: key.id })
+}
+
 /// Rotates a key to the material that was imported for its next version.
 fn rotate_imported(
     mut reader: DecisionReader<'_>,
@@ -267,12 +255,7 @@ fn rotate_imported(
 ) -> Result<DecisionOutcome<String>, ReadError> {
     let version = KeyVersion(key.current_version.0 + 1);
     let imports = reader.must_find::<KeyImports>(RowId::key(key.id))?;
-    // Material that has expired and is about to be deleted would make the key unusable.
-    let now = reader.ctx.latest_time();
-    let is_unexpired = |material: &&ImportedMaterial| material.valid_to.is_none_or(|end| now < end);
-    let Some(material) = imports.material(version).filter(is_unexpired) else {
-        return Ok(reader.refuse(event, Refusal::NoNewMaterial { key: key.id }));
-    };
+    let material = or_refuse!(reader, event, next_imported_material(reader.ctx, key, &imports));
     if let Some(end) = material.valid_to {
         reader.valid_until(UnixMillis(end.0 - 1));
     }
@@ -449,7 +432,7 @@ pub fn list_key_rotations(
 ) -> ReadOutcome<KeyVersionsPage> {
     const OPERATION: Operation = Operation::ListKeyRotations;
     read_key_if_permitted(ctx, caller, OPERATION, &request.key, |reader, key| {
-        if let Err(refusal) = require_rotation_support(&key, OPERATION) {
+        if let Err(refusal) = require_support(&key, OPERATION) {
             return Ok(Err(refusal));
         }
         let least = if request.include_all_versions { 1 } else { 2 };

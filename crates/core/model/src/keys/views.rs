@@ -10,7 +10,7 @@ use crate::{
     decision_context::DecisionContext,
     errors::Refusal,
     hold,
-    keys::{import::require_unexpired_material, states::require_state},
+    keys::{capabilities::require_support, import::require_unexpired_material, states::require_state},
     references::KeyReference,
     rows::{
         Key, KeyImports, KeyManager, KeyOrigin, KeyState, MultiRegionState, RestorationInfo,
@@ -179,11 +179,8 @@ pub fn get_public_key(
 ) -> ReadOutcome<PublicKeyView> {
     read_key_if_permitted(ctx, caller, Operation::GetPublicKey, reference, |reader, key| {
         let id = key.id;
-        if !key.spec.is_asymmetric() {
-            let operation = Operation::GetPublicKey;
-            return Ok(Err(Refusal::UnsupportedOperation { key: id, operation }));
-        }
-        let allowed = require_state(&key, Operation::GetPublicKey);
+        let allowed = require_support(&key, Operation::GetPublicKey)
+            .and_then(|()| require_state(&key, Operation::GetPublicKey));
         if let Err(refusal) =
             allowed.and_then(|()| require_unexpired_material(&key, ctx.latest_time()))
         {

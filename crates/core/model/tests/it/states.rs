@@ -12,7 +12,7 @@ use strongroom_model::{
     ListKeyRotations, ReEncryptRequest, Refusal, Role, ScheduleKeyDeletion, TagKeys, TypedRow,
     aliases_of_key, cancel_key_deletion, create_alias, decrypt, decrypt_batch, delete_alias,
     describe_key, disable_key, disable_key_rotation, enable_key, enable_key_rotation, encrypt,
-    generate_data_keys, key_for_last_usage, key_rotation_status, list_key_rotations,
+    generate_data_keys, inapplicable_operations, key_for_last_usage, key_rotation_status, list_key_rotations,
     list_resource_tags, re_encrypt, rotate_key_on_demand, schedule_key_deletion, state_after,
     state_rules, tag_resource, untag_resource, update_alias, update_key_description,
 };
@@ -174,7 +174,11 @@ fn every_operation_is_answered_in_every_state_as_the_table_says() {
         for (state, rule) in KeyState::ALL.into_iter().zip(rules) {
             let mut case = Case::new(state);
             let key = case.key;
+            let predicted =
+                inapplicable_operations(&case.world.now.context(), &[*operation], &key_ref(key));
+            let predicted = predicted.unwrap().pop().map(|(_, refusal)| refusal);
             let Some(answer) = case.ask(*operation) else { continue };
+            assert_eq!(predicted.as_ref(), answer.as_ref().err(), "{operation} is predicted");
             let expected = match rule {
                 KeyStateRule::Allowed => Ok(()),
                 KeyStateRule::Disabled => Err(Refusal::KeyDisabled { key }),

@@ -249,6 +249,13 @@ impl AccessService {
                 let never =
                     model::always_denied_operations(ctx, by, rights.operations, key.as_ref())?;
                 rights.denied.get_or_init(|| never);
+                if let Some(key) = &key {
+                    let refusals = model::inapplicable_operations(ctx, rights.operations, key)?;
+                    let refusals = refusals.into_iter();
+                    let messages =
+                        refusals.map(|(operation, refusal)| (operation, refusal.to_string()));
+                    rights.inapplicable.get_or_init(|| messages.collect());
+                }
             }
             Ok(Ok(v1::WhoAmIResponse {
                 region: self.core.config.cluster.region.clone(),

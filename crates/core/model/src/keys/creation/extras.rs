@@ -19,7 +19,8 @@ use crate::{
     keys::{
         aliases::start_alias_audit_event,
         key_policies::NewKeyPolicy,
-        rotation::{PERIOD_FIELD, RotationSetting, require_rotation_support},
+        capabilities::require_support,
+        rotation::{PERIOD_FIELD, RotationSetting},
     },
     references::AliasName,
     rows::{
@@ -52,7 +53,7 @@ impl NewKey<'_> {
                 RequestDetail::new(strongroom_policy::Key::ResourceAliases, alias.as_str())
             }));
             or_return!(self.permit(reader, caller, Operation::EnableKeyRotation, &details)?);
-            or_return!(require_rotation_support(self.key, Operation::EnableKeyRotation));
+            or_return!(require_support(self.key, Operation::EnableKeyRotation));
         }
         let Some(alias) = alias else {
             reader.set_approval(ApprovalStatus::NotRequired);

@@ -16,7 +16,7 @@ use crate::{
     },
     decision::DecisionReader,
     decision_context::DecisionContext,
-    keys::rotation::require_rotation_support,
+    keys::capabilities::require_support,
     rows::{
         Key, KeyAliases, KeyManager, KeyOrigin, KeyState, KeyTags, KeyVersionOrigin,
         read::{FoundRow, ReadError},
@@ -185,7 +185,7 @@ impl ListedKey<'_> {
 
     fn rotation_period_days(&self) -> Result<Option<Option<u32>>, ReadError> {
         // For a key that can't rotate in this way, its listed spec and origin give the answer.
-        if require_rotation_support(&self.key, Operation::EnableKeyRotation).is_err() {
+        if require_support(&self.key, Operation::EnableKeyRotation).is_err() {
             return Ok(Some(None));
         }
         let period = self.key.active_rotation().map(|rotation| rotation.period_days);
@@ -193,7 +193,7 @@ impl ListedKey<'_> {
     }
 
     pub(super) fn last_rotation(&self) -> Result<Option<Option<UnixMillis>>, ReadError> {
-        if require_rotation_support(&self.key, Operation::ListKeyRotations).is_err() {
+        if require_support(&self.key, Operation::ListKeyRotations).is_err() {
             return Ok(Some(None));
         }
         if !self.is_allowed(Operation::ListKeyRotations)? {
