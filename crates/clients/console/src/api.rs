@@ -26,6 +26,14 @@ const RSA_TIMEOUT: Duration = Duration::from_secs(55);
 /// The maximum size of a response. A queue full of large plans makes the largest.
 const RESPONSE_BYTES_MAX: usize = 32 * 1024 * 1024;
 
+/// The operations that a page should not offer, because they must fail.
+pub(crate) struct FutileOperations {
+    /// The operations that the visitor can never do.
+    pub(crate) denied: Vec<crate::Operation>,
+    /// The operations that the key's state or kind rules out, each with the cluster's message.
+    pub(crate) inapplicable: Vec<(crate::Operation, String)>,
+}
+
 /// A client that calls the node's services on behalf of one visitor.
 #[derive(Clone)]
 pub(crate) struct ConsoleApiClient {
@@ -55,13 +63,13 @@ impl ConsoleApiClient {
         self.send(v1::WhoAmIRequest {}).await
     }
 
-    /// Returns those of `operations` that the visitor can never do, on the key `key_id` if it is
-    /// not empty. Returns an empty list if the node does not respond within a second.
-    pub(crate) async fn denied(
+    /// Returns those of `operations` that must fail, on the key `key_id` if it is not empty.
+    /// Returns none if the node does not respond within a second.
+    pub(crate) async fn futile_operations(
         &self,
         operations: &'static [crate::Operation],
         key_id: &str,
-    ) -> Vec<crate::Operation> {
+    ) -> FutileOperations {
         let query = strongroom_server_common::DeniedOperationsQuery {
             operations,
             key_id: key_id.to_owned(),
@@ -70,7 +78,10 @@ impl ConsoleApiClient {
         let mut api = self.clone();
         api.extensions.insert(query.clone());
         let _ = tokio::time::timeout(Duration::from_secs(1), api.send(v1::WhoAmIRequest {})).await;
-        query.denied.get().cloned().unwrap_or_default()
+        FutileOperations {
+            denied: query.denied.get().cloned().unwrap_or_default(),
+            inapplicable: query.inapplicable.get().cloned().unwrap_or_default(),
+        }
     }
 
     /// Sends a request to the node and returns its response.

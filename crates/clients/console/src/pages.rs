@@ -95,19 +95,20 @@ pub(crate) const GATED_OPERATIONS: &[Operation] = &[
     Operation::UpdateRole,
 ];
 
-/// The operations on one key whose buttons and links are hidden from visitors who may not do them
-/// with that key.
+/// The operations on one key whose buttons and links are hidden if they must fail with that key.
 const GATED_KEY_OPERATIONS: &[Operation] = &[
     Operation::CancelKeyDeletion,
     Operation::CreateAlias,
     Operation::CreateGrant,
     Operation::Decrypt,
     Operation::DeleteAlias,
+    Operation::DeleteImportedKeyMaterial,
     Operation::DisableKey,
     Operation::DisableKeyRotation,
     Operation::EnableKey,
     Operation::EnableKeyRotation,
     Operation::Encrypt,
+    Operation::ForgetRegion,
     Operation::GenerateDataKeyWithoutPlaintext,
     Operation::GenerateMac,
     Operation::GetKeyPolicy,
@@ -118,6 +119,8 @@ const GATED_KEY_OPERATIONS: &[Operation] = &[
     Operation::ListKeyRotations,
     Operation::ListResourceTags,
     Operation::PutKeyPolicy,
+    Operation::ReplicateKey,
+    Operation::RetireKeyVersions,
     Operation::RevokeGrant,
     Operation::RotateKeyOnDemand,
     Operation::ScheduleKeyDeletion,
@@ -125,6 +128,7 @@ const GATED_KEY_OPERATIONS: &[Operation] = &[
     Operation::TagResource,
     Operation::UntagResource,
     Operation::UpdateKeyDescription,
+    Operation::UpdatePrimaryRegion,
     Operation::Verify,
     Operation::VerifyMac,
 ];
@@ -165,6 +169,8 @@ pub(crate) struct PageFrame {
     sent: Form,
     /// The operations that the visitor can never do.
     denied: Vec<Operation>,
+    /// The operations that the state or kind of the page's key rules out, each with the reason.
+    inapplicable: Vec<(Operation, String)>,
 }
 
 impl PageFrame {
@@ -181,22 +187,36 @@ impl PageFrame {
             csrf: visitor.session.csrf.clone(),
             sent: notice.as_ref().map_or(&visitor.sent, |it| &it.sent).clone(),
             denied: visitor.denied.clone(),
+            inapplicable: Vec::new(),
             notice,
             is_federated: visitor.session.is_federated,
             lacks_auth_time: visitor.session.lacks_auth_time,
         }
     }
 
-    /// Builds the frame of a page about one key, including the operations that the visitor can
-    /// never do with that key.
+    /// Builds the frame of a page about one key, which knows the operations that must fail with
+    /// that key. Call it only after the visitor has described the key.
     pub(crate) async fn for_key(visitor: &Visitor, key_id: &str) -> Self {
-        let mut frame = Self::of(visitor);
-        frame.denied.extend(visitor.api.denied(GATED_KEY_OPERATIONS, key_id).await);
+        let futile = visitor.api.futile_operations(GATED_KEY_OPERATIONS, key_id).await;
+        let mut frame = Self { inapplicable: futile.inapplicable, ..Self::of(visitor) };
+        frame.denied.extend(futile.denied);
         frame
     }
 
-    /// Returns `true` if the visitor may do `operation`, at least with some input.
+    /// Returns `true` if `operation` can succeed: the visitor may do it, and the state and kind of
+    /// the page's key allow it.
     fn may(&self, operation: Operation) -> bool {
+        self.is_permitted(operation) && self.obstacle(operation).is_none()
+    }
+
+    /// Returns the cluster's sentence on why the state or kind of the page's key rules `operation` out.
+    fn obstacle(&self, operation: Operation) -> Option<String> {
+        let found = self.inapplicable.iter().find(|(ruled_out, _)| *ruled_out == operation);
+        found.map(|(_, message)| ConsoleError::refused(message).text())
+    }
+
+    /// Returns `true` if the visitor has the right to do `operation`, at least with some input.
+    fn is_permitted(&self, operation: Operation) -> bool {
         debug_assert!(
             GATED_OPERATIONS.contains(&operation) || GATED_KEY_OPERATIONS.contains(&operation),
             "{operation}"

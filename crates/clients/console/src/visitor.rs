@@ -137,15 +137,16 @@ impl Visitor {
     /// Returns a page that asks for the visitor's credentials and then submits `form` again.
     /// Returns `None` if they were entered recently or are in `form`.
     ///
-    /// Call it before anything that destroys something or gives access.
-    pub(crate) fn require_recent_sign_in(&self, form: &Form) -> Option<PageResult> {
+    /// Call it before anything that destroys something or gives access. `action` completes the
+    /// sentence "You are about to …".
+    pub(crate) fn require_recent_sign_in(&self, form: &Form, action: &str) -> Option<PageResult> {
         let given = strongroom_files::text::normalise_word(form.text("credential"));
         if self.session.is_recently_authenticated()
             || (!given.is_empty() && self.session.reauthenticate(&given))
         {
             return None;
         }
-        Some(reauthenticate::page(self, form, !given.is_empty()))
+        Some(reauthenticate::page(self, form, action, !given.is_empty()))
     }
 }
 
@@ -172,8 +173,11 @@ impl FromRequestParts<ConsoleState> for Visitor {
         let host_header = || parts.headers.get(http::header::HOST)?.to_str().ok();
         let host = parts.uri.authority().map(http::uri::Authority::as_str).or_else(host_header);
         let shows_buttons = is_visit || parts.uri.path() == "/console/";
-        let denied =
-            if shows_buttons { api.denied(GATED_OPERATIONS, "").await } else { Vec::new() };
+        let denied = if shows_buttons {
+            api.futile_operations(GATED_OPERATIONS, "").await.denied
+        } else {
+            Vec::new()
+        };
         Ok(Self {
             api,
             session,

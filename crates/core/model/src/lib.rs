@@ -217,12 +217,12 @@ pub use keys::deletion::{
 };
 pub use keys::digests::set_digest_recording;
 pub use keys::earlier_key_of_alias;
-pub use keys::inapplicable_operations;
 pub use keys::import::{
     DeleteImportedKeyMaterial, DeletedMaterial, GetParametersForImport, ImportKeyMaterial,
     ImportType, ImportedKey, IssuedImportParameters, delete_imported_key_material,
     get_parameters_for_import, import_key_material, material_expiry, parse_material_id,
 };
+pub use keys::inapplicable_operations;
 pub use keys::multi_region::{
     KeyRegionRequest, ReceivedKeySync, ReplicaKeySettings, ReplicaStatus, SyncMessage, SyncPlan,
     SyncRecipient, SyncResponse, forget_region, prepare_sync, record_sync_response, regions_behind,

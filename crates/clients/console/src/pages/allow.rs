@@ -81,7 +81,8 @@ pub(crate) async fn page(visitor: Visitor, uri: Uri) -> PageResult {
 
 /// Creates the grant, and shows the credentials if the application is new.
 pub(crate) async fn act(PostedForm { visitor, form }: PostedForm) -> PageResult {
-    if let Some(page) = visitor.require_recent_sign_in(&form) {
+    let intent = format!("let {} use the key {}", form.trimmed("user"), form.trimmed("key"));
+    if let Some(page) = visitor.require_recent_sign_in(&form, &intent) {
         return page;
     }
     let name = form.trimmed("user");
@@ -132,7 +133,7 @@ pub(crate) async fn grant_denied_request(
     axum::extract::Path(sequence): axum::extract::Path<String>,
     PostedForm { visitor, form }: PostedForm,
 ) -> PageResult {
-    if let Some(page) = visitor.require_recent_sign_in(&form) {
+    if let Some(page) = visitor.require_recent_sign_in(&form, "grant the request that was denied") {
         return page;
     }
     let visitor = Visitor { query: form, ..visitor };

@@ -51,13 +51,13 @@ pub(crate) async fn page(visitor: Visitor) -> PageResult {
 pub(crate) async fn decide(PostedForm { visitor, form }: PostedForm) -> PageResult {
     let change_id = form.text("change_id").to_owned();
     if form.text("action") == "approve" {
-        if let Some(page) = visitor.require_recent_sign_in(&form) {
+        if let Some(page) = visitor.require_recent_sign_in(&form, "approve this change") {
             return page;
         }
         let text = "Approved. The person who asked for the change can now complete it.";
         visitor.report_change(visitor.api.send(ApproveChangeRequest { change_id }).await, text);
     } else if form.text("action") == "complete" {
-        if let Some(page) = visitor.require_recent_sign_in(&form) {
+        if let Some(page) = visitor.require_recent_sign_in(&form, "complete this change") {
             return page;
         }
         let pending = visitor.api.send(ListPendingChangesRequest {}).await?.changes;

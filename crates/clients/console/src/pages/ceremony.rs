@@ -175,7 +175,7 @@ pub(crate) async fn reset(State(app): State<ConsoleState>, request: Request) -> 
 
 /// Seals this node.
 pub(crate) async fn seal(PostedForm { visitor, form }: PostedForm) -> PageResult {
-    if let Some(page) = visitor.require_recent_sign_in(&form) {
+    if let Some(page) = visitor.require_recent_sign_in(&form, "seal this node") {
         return page;
     }
     match visitor.api.send(SealNodeRequest {}).await {

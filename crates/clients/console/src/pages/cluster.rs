@@ -152,9 +152,23 @@ fn schedule(form: &Form) -> Result<BackupSchedule, ConsoleError> {
     })
 }
 
+/// Says what a form of the cluster page does, for the page that asks for credentials.
+fn intent(form: &Form) -> String {
+    match form.text("action") {
+        "schedule-backups" => "set the backup schedule".to_owned(),
+        "back-up" => "start a backup".to_owned(),
+        "remove-schedule" => "remove the backup schedule".to_owned(),
+        "set-rule" => "change the second-person rule".to_owned(),
+        "rotate-barrier" => "rotate the keys that encrypt the cluster's state".to_owned(),
+        "hand-over" => "make another node the leader".to_owned(),
+        "remove-member" => format!("remove node {} from the cluster", form.trimmed("node_id")),
+        _ => "change the cluster".to_owned(),
+    }
+}
+
 /// Handles the forms of the cluster page.
 pub(crate) async fn act(PostedForm { visitor, form }: PostedForm) -> PageResult {
-    if let Some(page) = visitor.require_recent_sign_in(&form) {
+    if let Some(page) = visitor.require_recent_sign_in(&form, &intent(&form)) {
         return page;
     }
     let api = &visitor.api;

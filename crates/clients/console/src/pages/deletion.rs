@@ -89,7 +89,10 @@ pub(crate) async fn schedule(
     let Some(days) = form.number("days") else {
         return show(&visitor, id, "Enter a waiting period of 7 to 30 days.".to_owned()).await;
     };
-    if let Some(page) = visitor.require_recent_sign_in(&form) {
+    if let Some(page) = visitor.require_recent_sign_in(
+        &form,
+        &format!("schedule the deletion of the key {id} in {days} days"),
+    ) {
         return page;
     }
     let request = ScheduleKeyDeletionRequest {

@@ -8,6 +8,7 @@ use axum::{
 use strongroom_wire::v1::*;
 
 use crate::{
+    form::Form,
     listing::Listing,
     pages::review::InlinePolicyView,
     pages::{PageFrame, access::policies_without, html, key::encoded},
@@ -44,6 +45,16 @@ pub(crate) async fn page(visitor: Visitor, Path(name): Path<String>) -> PageResu
     Ok(html(&GroupPage { frame: PageFrame::of(&visitor), group, members, inline, policies })?)
 }
 
+/// Says what a form of a group's page does, for the page that asks for credentials.
+fn intent(form: &Form) -> String {
+    match form.text("action") {
+        "attach-policy" => format!("give this group the policy {}", form.text("policy")),
+        "add-user" => "add a user to this group".to_owned(),
+        "delete" => "delete this group".to_owned(),
+        _ => "change this group".to_owned(),
+    }
+}
+
 /// Handles the forms that change or delete a group.
 pub(crate) async fn act(
     Path(name): Path<String>,
@@ -51,7 +62,7 @@ pub(crate) async fn act(
 ) -> PageResult {
     let takes_away = ["detach-policy", "remove-user"];
     if !takes_away.contains(&form.text("action"))
-        && let Some(page) = visitor.require_recent_sign_in(&form)
+        && let Some(page) = visitor.require_recent_sign_in(&form, &intent(&form))
     {
         return page;
     }

@@ -121,7 +121,9 @@ pub(crate) async fn import(
         }
         "delete" => {
             let path = format!("/console/keys/{id}");
-            if let Some(page) = visitor.require_recent_sign_in(&form) {
+            if let Some(page) =
+                visitor.require_recent_sign_in(&form, "delete the material of this key")
+            {
                 return page;
             }
             let request = DeleteImportedKeyMaterialRequest { key_id: id, ..Default::default() };

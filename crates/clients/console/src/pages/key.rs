@@ -1,13 +1,14 @@
 //! The page of one key, with its tabs and the forms that change it.
 
 mod attempt;
+mod settings;
 mod tabs;
 mod usage;
 
 use askama::Template;
 use axum::{
     extract::Path,
-    response::{IntoResponse as _, Redirect},
+    response::{IntoResponse as _, Redirect, Response},
 };
 use data_encoding::BASE64;
 use http::Uri;
@@ -286,9 +287,7 @@ pub(crate) async fn act(
     PostedForm { visitor, form }: PostedForm,
 ) -> PageResult {
     let (api, key_id) = (&visitor.api, id.clone());
-    let text = |name: &str| form.trimmed(name).to_owned();
-    let action = form.text("action");
-    let tab = match action {
+    let tab = match form.text("action") {
         "enable" => {
             visitor
                 .report_change(api.send(EnableKeyRequest { key_id }).await, "The key is enabled.");
@@ -302,11 +301,6 @@ pub(crate) async fn act(
         "cancel-deletion" => {
             let text = "The key will not be deleted. It is disabled: enable it to use it again.";
             visitor.report(api.send(CancelKeyDeletionRequest { key_id }).await, text);
-            "configuration"
-        }
-        "describe" => {
-            let request = UpdateKeyDescriptionRequest { key_id, description: text("description") };
-            visitor.report_change(api.send(request).await, "The description is changed.");
             "configuration"
         }
         "rotate" => {
@@ -346,129 +340,26 @@ pub(crate) async fn act(
             .await;
         }
         "try" => return try_key(&visitor, id, &form).await,
-        "put-policy" | "check" => return policy(&visitor, id, &form).await,
-        "add-grant" if let Some(page) = visitor.require_recent_sign_in(&form) => return page,
-        _ => change_aliases_tags_or_grants(&visitor, &form, action, key_id).await?,
+        _ => return settings::act(&visitor, id, &form).await,
     };
-    Ok(Redirect::to(&format!("/console/keys/{}?tab={tab}", encoded(&id))).into_response())
+    Ok(redirect_to_tab(&id, tab))
+}
+
+/// Sends the browser to a tab of a key's page.
+fn redirect_to_tab(id: &str, tab: &str) -> Response {
+    Redirect::to(&format!("/console/keys/{}?tab={tab}", encoded(id))).into_response()
 }
 
 /// Runs a key operation from the "Try it" tab. The resulting page can contain plaintext, so it is
 /// shown only once.
 async fn try_key(visitor: &Visitor, id: String, form: &Form) -> PageResult {
     if attempt::needs_recent_sign_in(form)
-        && let Some(page) = visitor.require_recent_sign_in(form)
+        && let Some(page) = visitor.require_recent_sign_in(form, &attempt::action(form))
     {
         return page.map(crate::reload::show_once);
     }
     let attempt = KeyTryout::run(&visitor.api, &id, form).await?;
     show(visitor, id, "try", KeyTabInput::Attempt(attempt)).await.map(crate::reload::show_once)
-}
-
-/// Checks or simulates a draft key policy, or saves it.
-async fn policy(visitor: &Visitor, id: String, form: &Form) -> PageResult {
-    let policy = form.text("policy").to_owned();
-    let mut check = PolicyCheck::of(strongroom_policy::PolicyKind::Key, &policy, form);
-    if form.text("action") == "check" {
-        let request = SimulatePrincipalPolicyRequest {
-            principal: form.trimmed("user").to_owned(),
-            key_id: id.clone(),
-            draft_key_policy: policy.clone(),
-            ..<_>::default()
-        };
-        check.simulate(&visitor.api, request).await;
-    } else if check.is_passed() {
-        if let Some(page) = visitor.require_recent_sign_in(form) {
-            return page;
-        }
-        let request = PutKeyPolicyRequest {
-            key_id: id.clone(),
-            policy: policy.clone(),
-            bypass_policy_lockout_safety_check: form.has("bypass"),
-        };
-        match visitor.api.send(request).await {
-            Ok(response) => {
-                visitor
-                    .show_success(format!("The policy is in force. {}", response.advice.join(" ")));
-                return Ok(Redirect::to(&format!("/console/keys/{}?tab=policy", encoded(&id)))
-                    .into_response());
-            }
-            Err(status) => check.problem = ConsoleError::from(status).text(),
-        }
-    }
-    show(visitor, id, "policy", KeyTabInput::Policy(policy, check)).await
-}
-
-/// Handles the forms about aliases, tags and grants, and returns the tab to show next.
-async fn change_aliases_tags_or_grants(
-    visitor: &Visitor,
-    form: &Form,
-    action: &str,
-    key_id: String,
-) -> Result<&'static str, ConsoleError> {
-    let api = &visitor.api;
-    let text = |name: &str| form.trimmed(name).to_owned();
-    Ok(match action {
-        "add-alias" => {
-            let name = text("alias");
-            let name = name.strip_prefix("alias/").unwrap_or(&name);
-            let request =
-                CreateAliasRequest { alias_name: format!("alias/{name}"), target_key_id: key_id };
-            visitor.report(api.send(request).await, "The key has a new alias.");
-            "aliases"
-        }
-        "delete-alias" => {
-            let request = DeleteAliasRequest { alias_name: text("alias") };
-            visitor.report(api.send(request).await, "The alias is deleted.");
-            "aliases"
-        }
-        "set-tag" => {
-            let tags = vec![Tag { tag_key: text("tag_key"), tag_value: text("tag_value") }];
-            visitor.report_change(
-                api.send(TagResourceRequest { key_id, tags }).await,
-                "The tag is set.",
-            );
-            "tags"
-        }
-        "remove-tag" => {
-            let request =
-                UntagResourceRequest { key_id, tag_keys: vec![form.text("tag_key").to_owned()] };
-            visitor.report_change(api.send(request).await, "The tag is removed.");
-            "tags"
-        }
-        "add-grant" => {
-            let done = async {
-                let (pairs, mut constraints) =
-                    (form.context("context")?, GrantConstraints::default());
-                match form.has("exactly") {
-                    true if pairs.is_empty() => {
-                        return Err(ConsoleError::refused(
-                            "Enter the pairs of the encryption context.",
-                        ));
-                    }
-                    true => constraints.encryption_context_equals = pairs,
-                    false => constraints.encryption_context_subset = pairs,
-                }
-                let request = CreateGrantRequest {
-                    key_id,
-                    grantee_principal: text("grantee"),
-                    operations: form.all("operation").map(str::to_owned).collect(),
-                    name: text("name"),
-                    constraints: Some(constraints),
-                    ..Default::default()
-                };
-                Ok(api.send(request).await?)
-            };
-            visitor.report_change(done.await, "The grant is in force.");
-            "grants"
-        }
-        "revoke-grant" => {
-            let request = RevokeGrantRequest { key_id, grant_id: text("grant_id"), dry_run: false };
-            visitor.report(api.send(request).await, "The grant is revoked.");
-            "grants"
-        }
-        _ => return Err(ConsoleError::refused("The form has an unknown action.")),
-    })
 }
 
 /// Percent-encodes text for use in a URL.

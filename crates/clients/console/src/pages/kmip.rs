@@ -70,7 +70,7 @@ pub(crate) async fn act(PostedForm { visitor, form }: PostedForm) -> PageResult 
         _ => return Err(ConsoleError::refused("There is no such action.")),
     };
     if change == KmipChange::Enable
-        && let Some(page) = visitor.require_recent_sign_in(&form)
+        && let Some(page) = visitor.require_recent_sign_in(&form, "enable this KMIP object")
     {
         return page;
     }

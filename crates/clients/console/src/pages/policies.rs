@@ -117,7 +117,9 @@ pub(crate) async fn save(PostedForm { visitor, form }: PostedForm) -> PageResult
         };
         check.simulate(api, request).await;
     } else if action == "delete" || check.is_passed() {
-        if let Some(page) = visitor.require_recent_sign_in(&form) {
+        let verb = if action == "delete" { "delete" } else { "save" };
+        let intent = format!("{verb} the policy {name}");
+        if let Some(page) = visitor.require_recent_sign_in(&form, &intent) {
             return page;
         }
         let policy_name = name.clone();

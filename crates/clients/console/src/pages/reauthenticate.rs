@@ -26,6 +26,8 @@ struct ReauthenticatePage<'a> {
     frame: PageFrame,
     /// The path to which the form is submitted.
     path: &'a str,
+    /// What the form does, such as "seal this node". Empty if the form is resumed.
+    action: &'a str,
     /// The fields of the original form.
     fields: Vec<(&'a str, &'a str)>,
     /// Whether the visitor has just entered wrong credentials.
@@ -35,11 +37,12 @@ struct ReauthenticatePage<'a> {
 }
 
 /// Shows the page that asks for the visitor's credentials, and then submits `form` again.
-pub(crate) fn page(visitor: &Visitor, form: &Form, is_wrong: bool) -> PageResult {
+pub(crate) fn page(visitor: &Visitor, form: &Form, action: &str, is_wrong: bool) -> PageResult {
     let (frame, fields) = (PageFrame::of(visitor), form.pairs_without(&["credential", "csrf"]));
     let page = html(&ReauthenticatePage {
         frame,
         path: &visitor.path,
+        action,
         fields,
         is_wrong,
         is_resumed: false,
@@ -98,6 +101,7 @@ pub(crate) async fn resume(visitor: Visitor, headers: HeaderMap) -> PageResult {
     Ok(html(&ReauthenticatePage {
         frame: PageFrame::of(&visitor),
         path,
+        action: "",
         fields,
         is_wrong: false,
         is_resumed: true,

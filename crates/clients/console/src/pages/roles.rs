@@ -100,7 +100,9 @@ pub(crate) async fn create(PostedForm { visitor, form }: PostedForm) -> PageResu
     let check = PolicyCheck::of(PolicyKind::Trust, form.text("trust_policy"), &form);
     if !check.is_passed() {
         return new(&visitor, check);
-    } else if let Some(page) = visitor.require_recent_sign_in(&form) {
+    } else if let Some(page) =
+        visitor.require_recent_sign_in(&form, &format!("create the role {}", form.trimmed("name")))
+    {
         return page;
     }
     let request = CreateRoleRequest {
@@ -175,6 +177,15 @@ async fn show(visitor: &Visitor, id: String, check: PolicyCheck) -> PageResult {
     })?)
 }
 
+/// Says what a form of a role's page does, for the page that asks for credentials.
+fn intent(form: &Form) -> String {
+    match form.text("action") {
+        "attach-policy" => format!("give this role the policy {}", form.text("policy")),
+        "delete" => "delete this role".to_owned(),
+        _ => "change this role".to_owned(),
+    }
+}
+
 /// Handles the forms that change or delete a role.
 pub(crate) async fn act(
     Path(id): Path<String>,
@@ -182,7 +193,7 @@ pub(crate) async fn act(
 ) -> PageResult {
     let takes_away = ["detach-policy", "revoke-sessions"];
     if !takes_away.contains(&form.text("action"))
-        && let Some(page) = visitor.require_recent_sign_in(&form)
+        && let Some(page) = visitor.require_recent_sign_in(&form, &intent(&form))
     {
         return page;
     }

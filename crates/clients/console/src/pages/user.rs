@@ -99,6 +99,21 @@ pub(crate) async fn page(visitor: Visitor, Path(id): Path<String>, uri: Uri) -> 
     Ok(html(&page)?)
 }
 
+/// Says what a form of a user's page does, for the page that asks for credentials.
+fn intent(form: &Form) -> String {
+    match form.text("action") {
+        "attach-policy" => format!("give this user the policy {}", form.text("policy")),
+        "join-group" => format!("add this user to the group {}", form.text("group")),
+        "create-token" => "create a token for this user".to_owned(),
+        "create-access-key" => "create an access key for this user".to_owned(),
+        "activate" => format!("activate the access key {}", form.text("access_key_id")),
+        "delete-access-key" => format!("delete the access key {}", form.text("access_key_id")),
+        "unlock" => "unlock this user".to_owned(),
+        "delete" => "delete this user".to_owned(),
+        _ => "change this user".to_owned(),
+    }
+}
+
 /// Handles the forms that change or delete a user.
 pub(crate) async fn act(
     Path(id): Path<String>,
@@ -107,7 +122,7 @@ pub(crate) async fn act(
     let takes_away =
         ["detach-policy", "leave-group", "deactivate", "revoke-token", "revoke-all", "lock-out"];
     if !takes_away.contains(&form.text("action"))
-        && let Some(page) = visitor.require_recent_sign_in(&form)
+        && let Some(page) = visitor.require_recent_sign_in(&form, &intent(&form))
     {
         return page;
     }

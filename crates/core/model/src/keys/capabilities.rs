@@ -49,7 +49,11 @@ pub(super) fn require_support(key: &Key, operation: Operation) -> Result<(), Ref
         Operation::ForgetRegion => key.multi_region.is_some(),
         _ => true,
     };
-    if is_supported { Ok(()) } else { Err(Refusal::UnsupportedOperation { key: key.id, operation }) }
+    if is_supported {
+        Ok(())
+    } else {
+        Err(Refusal::UnsupportedOperation { key: key.id, operation })
+    }
 }
 
 /// Refuses an operation that this region may not perform, as the key's primary region or a replica.

@@ -88,7 +88,10 @@ impl KeyRegionRequest {
 
 /// Returns a key's regions. Refuses unless it is a multi-Region key whose primary region is this
 /// one.
-pub(super) fn regions_of_primary_key(key: &Key, operation: Operation) -> Result<MultiRegionState, Refusal> {
+pub(super) fn regions_of_primary_key(
+    key: &Key,
+    operation: Operation,
+) -> Result<MultiRegionState, Refusal> {
     match &key.multi_region {
         Some(regions) if regions.is_primary() => Ok(regions.clone()),
         Some(regions) => Err(regions.primary_only_refusal(key.id, operation)),

@@ -24,8 +24,8 @@ use crate::{
     errors::{FieldProblem, QuotaKind, Refusal},
     events::{EventDraft, facts},
     keys::{
-        capabilities::require_support, import::with_import_state, key_for_management, multi_region::with_updated_regions,
-        schedule::KeyChange,
+        capabilities::require_support, import::with_import_state, key_for_management,
+        multi_region::with_updated_regions, schedule::KeyChange,
     },
     references::KeyReference,
     rows::{
@@ -204,11 +204,8 @@ pub fn rotate_key_on_demand(
     const OPERATION: Operation = Operation::RotateKeyOnDemand;
     let event = EventDraft::by_caller(caller, OPERATION).key(reference.local_key_id(ctx.cluster));
     let mut reader = DecisionReader::for_caller(ctx, caller);
-    let (key, proof) = or_refuse!(
-        reader,
-        event,
-        key_for_management(&mut reader, caller, OPERATION, reference)?
-    );
+    let (key, proof) =
+        or_refuse!(reader, event, key_for_management(&mut reader, caller, OPERATION, reference)?);
     or_refuse!(reader, event, require_room_for_version(&key));
     if key.origin == KeyOrigin::External {
         return rotate_imported(reader, proof, event, &key);

@@ -10,7 +10,9 @@ use crate::{
     decision_context::DecisionContext,
     errors::Refusal,
     hold,
-    keys::{capabilities::require_support, import::require_unexpired_material, states::require_state},
+    keys::{
+        capabilities::require_support, import::require_unexpired_material, states::require_state,
+    },
     references::KeyReference,
     rows::{
         Key, KeyImports, KeyManager, KeyOrigin, KeyState, MultiRegionState, RestorationInfo,

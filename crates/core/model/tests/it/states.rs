@@ -12,9 +12,10 @@ use strongroom_model::{
     ListKeyRotations, ReEncryptRequest, Refusal, Role, ScheduleKeyDeletion, TagKeys, TypedRow,
     aliases_of_key, cancel_key_deletion, create_alias, decrypt, decrypt_batch, delete_alias,
     describe_key, disable_key, disable_key_rotation, enable_key, enable_key_rotation, encrypt,
-    generate_data_keys, inapplicable_operations, key_for_last_usage, key_rotation_status, list_key_rotations,
-    list_resource_tags, re_encrypt, rotate_key_on_demand, schedule_key_deletion, state_after,
-    state_rules, tag_resource, untag_resource, update_alias, update_key_description,
+    generate_data_keys, inapplicable_operations, key_for_last_usage, key_rotation_status,
+    list_key_rotations, list_resource_tags, re_encrypt, rotate_key_on_demand,
+    schedule_key_deletion, state_after, state_rules, tag_resource, untag_resource, update_alias,
+    update_key_description,
 };
 use strongroom_state::TransactionVerdict;
 

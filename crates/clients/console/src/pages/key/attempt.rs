@@ -91,6 +91,12 @@ pub(super) fn needs_recent_sign_in(form: &Form) -> bool {
     !matches!(operation(form), Some(Operation::Encrypt | Operation::Verify | Operation::VerifyMac))
 }
 
+/// Says what the form's operation does, for the page that asks for the visitor's credentials.
+pub(super) fn action(form: &Form) -> String {
+    let name = operation(form).map_or("an unknown operation", Operation::name);
+    format!("call {name} with this key")
+}
+
 impl KeyTryout {
     /// Runs the key operation that the form of the "Try it" tab requests, and returns its result or
     /// error for display.

@@ -18,8 +18,8 @@ use crate::{
     events::EventDraft,
     keys::{
         aliases::start_alias_audit_event,
-        key_policies::NewKeyPolicy,
         capabilities::require_support,
+        key_policies::NewKeyPolicy,
         rotation::{PERIOD_FIELD, RotationSetting},
     },
     references::AliasName,
