@@ -30,7 +30,7 @@ pub(crate) async fn mark(cluster: &Cluster, keys: &[String]) -> anyhow::Result<(
     let administrator = cluster.administrator(cluster.node(1));
     for key_id in keys.iter().step_by((keys.len() / FEW).max(1)).take(FEW) {
         let tags = vec![Tag { tag_key: TAG.to_owned(), tag_value: String::new() }];
-        let request = TagResourceRequest { key_id: key_id.clone(), tags };
+        let request = TagResourceRequest { key_id: key_id.clone(), tags, ..Default::default() };
         administrator.keys().tag_resource(request).await.explain("TagResource")?;
         let target_key_id = key_id.clone();
         let request =

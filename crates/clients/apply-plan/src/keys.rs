@@ -272,7 +272,10 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
             }
             if !tags.is_empty() {
                 let change = format!("set tags {}", tags_text(&tags));
-                self.add_change(change, TagResourceRequest { key_id: key_id(), tags });
+                self.add_change(
+                    change,
+                    TagResourceRequest { key_id: key_id(), tags, ..Default::default() },
+                );
             }
         }
         if let Some(wanted) = &key.policy {

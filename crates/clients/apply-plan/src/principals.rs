@@ -208,6 +208,7 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
                     .copied(),
                 description: changed_value(role.description.as_ref(), &current.description)
                     .cloned(),
+                ..Default::default()
             };
             let parts = [
                 request.trust_policy.as_ref().map(|_| "change its trust policy".to_owned()),

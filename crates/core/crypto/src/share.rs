@@ -234,7 +234,7 @@ pub fn split_root_key(
 #[non_exhaustive]
 pub enum CombineSharesError {
     /// There are fewer shares than the threshold.
-    #[error("{missing} more shares are needed")]
+    #[error("too few shares: {missing} missing")]
     TooFew {
         /// How many more shares are needed.
         missing: u8,

@@ -47,6 +47,17 @@ pub enum Refusal {
         field: &'static str,
         problem: FieldProblem,
     },
+    /// The request would replace a value that differs from the one that its author has seen.
+    #[error(
+        "{subject} has changed meanwhile, so it was not replaced: read it again, and request your \
+         change again"
+    )]
+    ChangedMeanwhile {
+        /// The name of the request's field that has the precondition.
+        field: &'static str,
+        /// What has changed, such as `the policy`.
+        subject: &'static str,
+    },
     /// The credentials are missing, unknown or no longer valid. The response is the same for every
     /// cause; [`crate::AuthenticationFailure`] distinguishes them internally.
     #[error("the bearer token is not valid")]
@@ -273,7 +284,12 @@ pub enum Refusal {
     PolicyNotFound,
     /// The policy can't be deleted, because it is still in use.
     #[error(
-        "the policy is in use by {users} users, groups and roles: detach it from all of them first"
+        "the policy is in use by {}: detach it first",
+        if *.users == 1 {
+            "1 user, group or role".to_owned()
+        } else {
+            format!("{} users, groups or roles", .users)
+        }
     )]
     PolicyInUse {
         /// The number of users, groups and roles that use the policy.

@@ -23,6 +23,7 @@ mod keys;
 pub mod kmip;
 pub mod migration;
 mod objects;
+mod precondition;
 pub mod recovery;
 mod references;
 mod review;
@@ -268,6 +269,7 @@ pub use keys::{
     configure_key, create_key, describe_key, disable_key, enable_key, get_public_key,
     key_for_last_usage, update_key_description,
 };
+pub use precondition::ReplacedDigest;
 pub use rows::read::{
     DecryptedRow, FoundRow, ObservedRowVersion, ReadError, ReadSet, RowInconsistency, RowSource,
 };

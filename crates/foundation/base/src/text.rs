@@ -58,9 +58,28 @@ pub fn span_text(ms: u64) -> String {
     format!("{} {name}", seconds / length)
 }
 
+/// Formats a count with its noun, such as `1 key` or `2 policies`. The noun's plural must be regular.
+#[must_use]
+pub fn plural(count: impl std::fmt::Display, noun: &str) -> String {
+    let count = count.to_string();
+    match noun.strip_suffix('y').filter(|stem| !stem.ends_with(['a', 'e', 'o'])) {
+        _ if count == "1" => format!("1 {noun}"),
+        Some(stem) => format!("{count} {stem}ies"),
+        None if noun.ends_with('s') => format!("{count} {noun}es"),
+        None => format!("{count} {noun}s"),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_count_of_one_has_the_singular() {
+        let counted = [(1, "policy"), (0, "policy"), (2, "key"), (11, "alias")];
+        let texts = counted.map(|(count, noun)| plural(count, noun));
+        assert_eq!(texts, ["1 policy", "0 policies", "2 keys", "11 aliases"]);
+    }
 
     #[test]
     fn text_of_others_neither_controls_the_terminal_nor_reorders_a_line() {

@@ -212,6 +212,7 @@ pub(crate) async fn run(command: RoleCommand, session: CommandSession) -> anyhow
                 trust_policy: trust.as_deref().map(read_document).transpose()?,
                 max_session_seconds: settings.max_session,
                 description: settings.description,
+                ..Default::default()
             };
             let call =
                 await_change(output, "changing the role", client.update_role(request.clone()));

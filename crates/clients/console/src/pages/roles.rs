@@ -210,6 +210,7 @@ pub(crate) async fn act(
                 trust_policy: Some(text("trust_policy")),
                 max_session_seconds: seconds(&form),
                 description: Some(form.trimmed("description").to_owned()),
+                ..Default::default()
             };
             match api.send(request).await {
                 Ok(response) => {

@@ -29,6 +29,7 @@ use crate::{
     decision_context::DecisionContext,
     errors::{FieldProblem, Refusal},
     events::{EventDraft, facts},
+    precondition::ReplacedDigest,
     rows::{
         Principal, PrincipalKind, RoleTrust,
         read::ReadError,
@@ -49,6 +50,8 @@ pub struct RoleSettings {
     session_seconds_max: Option<u32>,
     /// The IAM role's new description, or `None` to keep the current one.
     description: Option<String>,
+    /// The digest of the only values that these settings may replace.
+    replaced: Option<ReplacedDigest>,
 }
 
 impl RoleSettings {
@@ -71,7 +74,33 @@ impl RoleSettings {
             let problem = FieldProblem::TooLong { max, unit: "characters" };
             return Err(Refusal::invalid("description", problem));
         }
-        Ok(Self { trust_policy_document, session_seconds_max, description })
+        Ok(Self { trust_policy_document, session_seconds_max, description, replaced: None })
+    }
+
+    /// Lets the settings replace only values with the digest `replaced`, if that is given.
+    #[must_use]
+    pub fn replacing(self, replaced: Option<ReplacedDigest>) -> Self {
+        Self { replaced, ..self }
+    }
+
+    /// Checks the request's precondition against the role's `present` settings.
+    fn check_replaced(&self, ctx: &DecisionContext<'_>, present: &RoleTrust) -> ReadOutcome<()> {
+        let Some(replaced) = &self.replaced else { return Ok(Ok(())) };
+        let (mut before, mut after) = (Vec::new(), Vec::new());
+        if let Some(trust) = &self.trust_policy_document {
+            let RoleTrust { text, document, name_generation, .. } = present;
+            before.push(document_for_display(ctx, text, document, *name_generation)?);
+            after.push(trust.text.clone());
+        }
+        if let Some(seconds) = self.session_seconds_max {
+            before.push(present.session_seconds_max.to_string());
+            after.push(seconds.to_string());
+        }
+        if let Some(description) = &self.description {
+            before.push(present.description.clone());
+            after.push(description.clone());
+        }
+        Ok(replaced.check("the role", &before, &after))
     }
 
     /// Returns warnings about likely mistakes in the trust policy.
@@ -219,6 +248,7 @@ pub fn update_role(
     }
     let (RoleWithTrust { role, trust }, proof) = found.expect("a change needs at least one action");
     let event = event.fact(facts::principal(role.id));
+    or_refuse!(reader, event, settings.check_replaced(ctx, &trust)?);
     if let Some(refusal) = settings.check_trust_policy(&mut reader, &role.name, Some(&trust))? {
         return Ok(reader.refuse(event, refusal));
     }
@@ -233,7 +263,8 @@ pub fn update_role(
         .with("role", &role.name)
         .with_each("trust_policy", trust_policy)
         .with("max_session_seconds", after.session_seconds_max)
-        .with("description", &after.description);
+        .with("description", &after.description)
+        .with_each(ReplacedDigest::FIELD, settings.replaced.as_ref().map(ReplacedDigest::as_str));
     or_refuse!(reader, event, require_approval(&mut reader, caller, request)?);
     let mut writer = reader.finish_reading(proof);
     writer.put(RowId::principal(role.id), after);

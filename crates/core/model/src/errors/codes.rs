@@ -10,7 +10,7 @@ impl Refusal {
     #[must_use]
     pub const fn reason(&self) -> Reason {
         match self {
-            Self::InvalidArgument { .. } => Reason::InvalidArgument,
+            Self::InvalidArgument { .. } | Self::ChangedMeanwhile { .. } => Reason::InvalidArgument,
             Self::Unauthenticated => Reason::Unauthenticated,
             Self::DenialLimit => Reason::DenialLimit,
             Self::AccessDenied { .. } | Self::NotAuthorised { .. } => Reason::AccessDenied,
@@ -105,6 +105,7 @@ impl Refusal {
     pub const fn class(&self) -> RefusalClass {
         match self {
             Self::InvalidArgument { .. }
+            | Self::ChangedMeanwhile { .. }
             | Self::MalformedPolicy(_)
             | Self::InvalidPrincipalInPolicy(_)
             | Self::KeyPolicyLockout(_)
@@ -205,7 +206,9 @@ impl Refusal {
     pub fn metadata(&self) -> Vec<(&'static str, String)> {
         let cause = |cause: ErrorCause| vec![(ErrorCause::FIELD, cause.name().to_owned())];
         match self {
-            Self::InvalidArgument { field, .. } => vec![("field", (*field).to_owned())],
+            Self::InvalidArgument { field, .. } | Self::ChangedMeanwhile { field, .. } => {
+                vec![("field", (*field).to_owned())]
+            }
             Self::AccessDenied { role, operation } => {
                 vec![("role", role.name().to_owned()), ("operation", operation.name().to_owned())]
             }

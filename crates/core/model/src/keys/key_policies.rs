@@ -23,6 +23,7 @@ use crate::{
     errors::Refusal,
     events::EventDraft,
     keys::key_for_management,
+    precondition::ReplacedDigest,
     references::KeyReference,
     rows::{
         Key, KeyPolicy,
@@ -38,6 +39,8 @@ pub struct NewKeyPolicy {
     parsed_policy: ParsedPolicy,
     /// Whether the key policy is accepted even if its author would be unable to change it again.
     bypasses_lockout_check: bool,
+    /// The digest of the only policy that this one may replace.
+    replaced: Option<ReplacedDigest>,
 }
 
 impl NewKeyPolicy {
@@ -51,7 +54,14 @@ impl NewKeyPolicy {
         Ok(Self {
             parsed_policy: ParsedPolicy::new(PolicyKind::Key, document)?,
             bypasses_lockout_check,
+            replaced: None,
         })
+    }
+
+    /// Lets the policy replace only a policy with the digest `replaced`, if that is given.
+    #[must_use]
+    pub fn replacing(self, replaced: Option<ReplacedDigest>) -> Self {
+        Self { replaced, ..self }
     }
 
     /// Returns warnings about likely mistakes in the document, as the policy of `key` in `scope`.
@@ -160,12 +170,23 @@ pub fn get_key_policy(
     reference: &KeyReference,
 ) -> ReadOutcome<String> {
     read_key_if_permitted(ctx, caller, Operation::GetKeyPolicy, reference, |reader, key| {
-        if !key.has_policy {
-            return Ok(Ok(default_key_policy_text(ctx.cluster)));
-        }
-        let policy = reader.must_find::<KeyPolicy>(RowId::key(key.id))?;
-        document_for_display(ctx, &policy.text, &policy.document, policy.name_generation).map(Ok)
+        let id = RowId::key(key.id);
+        let policy = key.has_policy.then(|| reader.must_find::<KeyPolicy>(id)).transpose()?;
+        displayed_policy(ctx, policy.as_deref()).map(Ok)
     })
+}
+
+/// Returns a key's policy as callers see it. A key without a `stored` one has the default policy.
+fn displayed_policy(
+    ctx: &DecisionContext<'_>,
+    stored: Option<&KeyPolicy>,
+) -> Result<String, ReadError> {
+    match stored {
+        Some(policy) => {
+            document_for_display(ctx, &policy.text, &policy.document, policy.name_generation)
+        }
+        None => Ok(default_key_policy_text(ctx.cluster)),
+    }
 }
 
 /// Checks that the caller may list a key's policies. There is nothing to return, because every key
@@ -202,13 +223,22 @@ pub fn put_key_policy(
     let id = RowId::key(key.id);
     let row = policy.to_row(&mut reader)?;
     let before = reader.find::<KeyPolicy>(id)?;
+    if let Some(replaced) = &policy.replaced {
+        let present = displayed_policy(ctx, before.as_deref())?;
+        or_refuse!(
+            reader,
+            event,
+            replaced.check("the key policy", &[present], &[policy.text().to_owned()])
+        );
+    }
     if let Err(refusal) = policy.check_restrictions(ctx, key.id, before.as_deref())? {
         return Ok(reader.refuse(event, refusal));
     }
     let request = ChangeRequest::new(OPERATION)
         .with("key", ctx.cluster.key_arn(key.id))
         .with("policy", policy.text())
-        .with("bypass_policy_lockout_safety_check", policy.bypasses_lockout_check);
+        .with("bypass_policy_lockout_safety_check", policy.bypasses_lockout_check)
+        .with_each(ReplacedDigest::FIELD, policy.replaced.as_ref().map(ReplacedDigest::as_str));
     if let Err(refusal) = require_approval(&mut reader, caller, request)? {
         return Ok(reader.refuse(event, refusal));
     }

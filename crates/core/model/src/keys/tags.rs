@@ -15,21 +15,35 @@ use crate::{
     errors::{QuotaKind, Refusal},
     events::EventDraft,
     keys::key_for_management,
+    precondition::ReplacedDigest,
     references::KeyReference,
     rows::{KeyTags, read::ReadError, tables::RowId},
 };
 
 /// Adds tags to a key, replacing the values of existing tag keys. Idempotent.
+///
+/// If `replaced` is given, the present tags with these tag keys must have that digest.
 pub fn tag_resource(
     ctx: &DecisionContext<'_>,
     caller: &AuthenticatedCaller,
     reference: &KeyReference,
     tags: &Tags,
+    replaced: Option<&ReplacedDigest>,
 ) -> Result<DecisionOutcome<()>, ReadError> {
     let event = tags.add_to_event(EventDraft::by_caller(caller, Operation::TagResource));
     let access_request =
         AccessRequest { details: &tags.details(), ..Operation::TagResource.into() };
-    change_key_tags(ctx, caller, access_request, reference, event, |present| present.with(tags))
+    change_key_tags(ctx, caller, access_request, reference, event, |present| {
+        if let Some(replaced) = replaced {
+            let requested = KeyTags::default().with(tags);
+            let named_in_request = |tags: &KeyTags| {
+                let named = tags.0.iter().filter(|(key, _)| requested.0.contains_key(*key));
+                Vec::from_iter(named.map(|(key, value)| format!("{key}={value}")))
+            };
+            replaced.check("the tag", &named_in_request(present), &named_in_request(&requested))?;
+        }
+        Ok((present.with(tags), replaced))
+    })
 }
 
 /// Removes tags from a key. Tag keys that it doesn't have are ignored.
@@ -43,19 +57,19 @@ pub fn untag_resource(
     let access_request =
         AccessRequest { details: &keys.details(), ..Operation::UntagResource.into() };
     change_key_tags(ctx, caller, access_request, reference, event, |present| {
-        KeyTags(keys.removed_from(&present.0))
+        Ok((KeyTags(keys.removed_from(&present.0)), None))
     })
 }
 
 /// Decides `TagResource` or `UntagResource`: applies `change` to a key's tags, subject to the tag
-/// limits and to approval.
-fn change_key_tags(
+/// limits and to approval. `change` returns the new tags, and the precondition that it has checked.
+fn change_key_tags<'a>(
     ctx: &DecisionContext<'_>,
     caller: &AuthenticatedCaller,
     access_request: AccessRequest<'_>,
     reference: &KeyReference,
     event: EventDraft,
-    change: impl FnOnce(&KeyTags) -> KeyTags,
+    change: impl FnOnce(&KeyTags) -> Result<(KeyTags, Option<&'a ReplacedDigest>), Refusal>,
 ) -> Result<DecisionOutcome<()>, ReadError> {
     let event = event.key(reference.local_key_id(ctx.cluster));
     let mut reader = DecisionReader::for_caller(ctx, caller);
@@ -67,7 +81,7 @@ fn change_key_tags(
     let row = RowId::key(key.id);
     let present = reader.find::<KeyTags>(row)?;
     let present = present.as_deref().cloned().unwrap_or_default();
-    let changed = change(&present);
+    let (changed, replaced) = or_refuse!(reader, event, change(&present));
     if changed == present {
         return Ok(reader.allow(proof, event, ()));
     }
@@ -76,7 +90,8 @@ fn change_key_tags(
     }
     let request = ChangeRequest::new(access_request.operation)
         .with("key", ctx.cluster.key_arn(key.id))
-        .with_tags(&changed.0);
+        .with_tags(&changed.0)
+        .with_each(ReplacedDigest::FIELD, replaced.map(ReplacedDigest::as_str));
     let approval = if sets_only_deletion_allowed(&present, &changed) {
         require_approval_unless_waived(&mut reader, caller, request, &[AffectedKey::Changed(&key)])?
     } else {

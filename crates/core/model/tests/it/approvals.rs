@@ -462,7 +462,7 @@ fn whatever_gives_access_needs_a_second_person() {
         (
             Operation::TagResource,
             Box::new(|ctx, by, _| {
-                refused(tag_resource(ctx, by, &key_ref(key), &tags(&[("team", "a")])))
+                refused(tag_resource(ctx, by, &key_ref(key), &tags(&[("team", "a")]), None))
             }),
         ),
         (

@@ -126,7 +126,9 @@ fn a_record_has_the_names_from_the_last_scheduling_even_if_an_alias_went_since()
     assert_eq!(world.record_rows(), [0; 4], "a cancelled deletion leaves nothing");
 
     let tagged = tags(&[("tenant", "acme")]);
-    world.administer(&root, |ctx, by, _| tag_resource(ctx, by, &key_ref(key), &tagged)).unwrap();
+    world
+        .administer(&root, |ctx, by, _| tag_resource(ctx, by, &key_ref(key), &tagged, None))
+        .unwrap();
     world.name_key(&root, key, "alias/second");
     let request = ScheduleKeyDeletion::new(key_ref(key), 7).unwrap();
     let request = request.with_alias("alias/first").unwrap();

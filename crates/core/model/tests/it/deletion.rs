@@ -237,7 +237,9 @@ fn aliases_and_tags_go_with_their_key_and_its_alias_is_free_again() {
         world.administer(&root, named).unwrap();
     }
     let tagged = tags(&[("env", "prod")]);
-    world.administer(&root, |ctx, by, _| tag_resource(ctx, by, &key_ref(key), &tagged)).unwrap();
+    world
+        .administer(&root, |ctx, by, _| tag_resource(ctx, by, &key_ref(key), &tagged, None))
+        .unwrap();
     world.stamp = announced(&mut world, &root, key);
 
     // A deletion that was decided with two aliases does not happen with one.

@@ -40,7 +40,8 @@ fn scene() -> Scene {
     let by = world.now.login(&root);
     let named = create_alias(&world.now.context(), &by, &alias("alias/named"), &key_ref(key));
     world.commit(named).unwrap();
-    let tagged = tag_resource(&world.now.context(), &by, &key_ref(key), &tags(&[("team", "a")]));
+    let tagged =
+        tag_resource(&world.now.context(), &by, &key_ref(key), &tags(&[("team", "a")]), None);
     world.commit(tagged).unwrap();
     let caller = world.now.login(&root);
     let mut entropy = world.now.entropy.clone();
@@ -93,7 +94,7 @@ fn administration(scene: &Scene) -> Vec<(&'static str, Decision)> {
         ("update alias", update_alias(&ctx, &root, &named, &other).unwrap().decision),
         ("update no alias", update_alias(&ctx, &root, &free, &other).unwrap().decision),
         ("delete alias", delete_alias(&ctx, &root, &named).unwrap().decision),
-        ("tag", tag_resource(&ctx, &root, &key, &tags(&[("env", "test")])).unwrap().decision),
+        ("tag", tag_resource(&ctx, &root, &key, &tags(&[("env", "test")]), None).unwrap().decision),
         ("untag", untag_resource(&ctx, &root, &key, &untag).unwrap().decision),
     ];
     let mut all = vec![

@@ -197,11 +197,11 @@ fn tags_are_given_changed_and_taken() {
     let key = key_ref(world.key_with(&root, &[("env", "test")]));
     let by = world.now.login(&root);
     let tagged = tags(&[("env", "prod"), ("team", "shop")]);
-    let decided = tag_resource(&world.now.context(), &by, &key, &tagged);
+    let decided = tag_resource(&world.now.context(), &by, &key, &tagged, None);
     world.commit(decided).unwrap();
     let event = world.newest_event().private.unwrap();
     assert_eq!(event.parameters[0], ("tag:env".to_owned(), "prod".to_owned()));
-    let again = tag_resource(&world.now.context(), &by, &key, &tagged).unwrap();
+    let again = tag_resource(&world.now.context(), &by, &key, &tagged, None).unwrap();
     assert!(again.decision.writes.is_empty());
     let keys = TagKeys::new("tag_keys", ["env".to_owned(), "none".to_owned()]).unwrap();
     let decided = untag_resource(&world.now.context(), &by, &key, &keys);
@@ -218,9 +218,9 @@ fn a_key_has_fifty_tags_at_most_and_those_that_it_has_can_still_change() {
     let many: Vec<_> = many.iter().map(|key| (key.as_str(), "v")).collect();
     let key = key_ref(world.key_with(&root, &many));
     let by = world.now.login(&root);
-    let more = tag_resource(&world.now.context(), &by, &key, &tags(&[("more", "")]));
+    let more = tag_resource(&world.now.context(), &by, &key, &tags(&[("more", "")]), None);
     assert_eq!(world.commit(more), Err(Refusal::LimitExceeded(QuotaKind::Tags)));
-    let changed = tag_resource(&world.now.context(), &by, &key, &tags(&[("tag 7", "w")]));
+    let changed = tag_resource(&world.now.context(), &by, &key, &tags(&[("tag 7", "w")]), None);
     assert_eq!(world.commit(changed), Ok(()));
 }
 

@@ -114,7 +114,7 @@ fn nobody_manages_the_key_of_a_service() {
         update_key_description(ctx, &by, &key, &text).unwrap().result.err(),
         create_alias(ctx, &by, &alias("alias/another"), &key).unwrap().result.err(),
         update_alias(ctx, &by, &alias("alias/mine"), &key).unwrap().result.err(),
-        tag_resource(ctx, &by, &key, &tags(&[("env", "prod")])).unwrap().result.err(),
+        tag_resource(ctx, &by, &key, &tags(&[("env", "prod")]), None).unwrap().result.err(),
         untag_resource(ctx, &by, &key, &gone).unwrap().result.err(),
     ];
     for (position, answer) in answers.into_iter().enumerate() {

@@ -99,7 +99,7 @@ impl Case {
             }
             Op::TagResource => {
                 let new = tags(&[("env", "prod")]);
-                world.administer(root, |ctx, by, _| tag_resource(ctx, by, &key, &new))
+                world.administer(root, |ctx, by, _| tag_resource(ctx, by, &key, &new, None))
             }
             Op::UntagResource => {
                 let gone = TagKeys::new("tag_keys", ["env".to_owned()]).unwrap();

@@ -38,7 +38,7 @@ impl World {
             Change::CreateAlias(name, key) => create_alias(ctx, by, &alias(name), &key_ref(key)),
             Change::UpdateAlias(name, key) => update_alias(ctx, by, &alias(name), &key_ref(key)),
             Change::DeleteAlias(name) => delete_alias(ctx, by, &alias(name)),
-            Change::Tag(key, pairs) => tag_resource(ctx, by, &key_ref(key), &tags(pairs)),
+            Change::Tag(key, pairs) => tag_resource(ctx, by, &key_ref(key), &tags(pairs), None),
             Change::Untag(key, name) => {
                 let names = TagKeys::new("tag_keys", [name.to_owned()]).unwrap();
                 untag_resource(ctx, by, &key_ref(key), &names)

@@ -99,7 +99,11 @@ impl TransitCall<'_> {
                 self.call("Keys/EnableKeyRotation", request).await
             }
             (None, None, Some(_)) => {
-                self.call("Keys/TagResource", v1::TagResourceRequest { key_id, tags }).await
+                self.call(
+                    "Keys/TagResource",
+                    v1::TagResourceRequest { key_id, tags, ..Default::default() },
+                )
+                .await
             }
             (min_decryption_version, rotation_period_in_days, _) => {
                 let request = v1::ConfigureKeyRequest {

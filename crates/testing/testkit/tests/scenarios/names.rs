@@ -121,7 +121,7 @@ async fn every_node_finds_keys_by_what_was_acknowledged_on_another() {
         let administrator = &administrators[round % 3];
         let value = format!("value {round}");
         let tags = tags_of(&[("env", &value)]);
-        let request = TagResourceRequest { key_id: key.clone(), tags };
+        let request = TagResourceRequest { key_id: key.clone(), tags, ..Default::default() };
         administrator.keys().tag_resource(request).await.explain("TagResource").unwrap();
         administrator.set_enabled(&key, round % 2 == 1).await.explain("a switch").unwrap();
         let alias = format!("alias/shop/{round}");
@@ -190,7 +190,11 @@ async fn aliases_and_tags_have_aws_s_limits_and_pages() {
     let numbered: Vec<_> = (0..50).map(|number| format!("tag {number:02}")).collect();
     let many: Vec<_> = numbered.iter().map(|key| (key.as_str(), "")).collect();
     let tag = async |tags: &[(&str, &str)]| {
-        let request = TagResourceRequest { key_id: key_id.clone(), tags: tags_of(tags) };
+        let request = TagResourceRequest {
+            key_id: key_id.clone(),
+            tags: tags_of(tags),
+            ..Default::default()
+        };
         administrator.keys().tag_resource(request).await.map(drop).map_err(|s| s.reason())
     };
     assert_eq!(tag(&many).await, Ok(()));

@@ -56,6 +56,7 @@ pub(super) async fn run(command: KeyPolicyCommand, session: &CommandSession) -> 
                 key_id: key_id.clone(),
                 policy: read_document(&file)?,
                 bypass_policy_lockout_safety_check: bypass_lockout_check,
+                ..Default::default()
             };
             let call = client.put_key_policy(request.clone());
             let call = await_change(*output, "setting the policy", call);

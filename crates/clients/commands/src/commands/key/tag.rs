@@ -53,7 +53,7 @@ pub(super) async fn run(command: TagCommand, session: &CommandSession) -> anyhow
     let CommandSession { client, output, .. } = session;
     let key_id = match command {
         TagCommand::Set { key_id, tags } => {
-            let request = TagResourceRequest { key_id: key_id.clone(), tags };
+            let request = TagResourceRequest { key_id: key_id.clone(), tags, ..Default::default() };
             await_change(*output, "tagging the key", client.tag_resource(request)).await?;
             key_id
         }

@@ -46,6 +46,7 @@ async fn policy(visitor: &Visitor, id: String, form: &Form) -> PageResult {
             key_id: id.clone(),
             policy: policy.clone(),
             bypass_policy_lockout_safety_check: form.has("bypass"),
+            ..Default::default()
         };
         match visitor.api.send(request).await {
             Ok(response) => {
@@ -90,7 +91,7 @@ async fn change_setting(
         "set-tag" => {
             let tags = vec![Tag { tag_key: text("tag_key"), tag_value: text("tag_value") }];
             visitor.report_change(
-                api.send(TagResourceRequest { key_id, tags }).await,
+                api.send(TagResourceRequest { key_id, tags, ..Default::default() }).await,
                 "The tag is set.",
             );
             "tags"

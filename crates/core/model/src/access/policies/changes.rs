@@ -174,10 +174,9 @@ pub fn put_policy(
     let advice = or_refuse!(reader, event, advice);
     if parsed_policy.text != edit.policy.text {
         if replaced_version.is_some_and(|version| version != edit.details.default_version) {
-            let problem = FieldProblem::Malformed(
-                "in force, but the policy has changed meanwhile: begin again",
-            );
-            return Ok(reader.refuse(event, Refusal::invalid("replaced_version", problem)));
+            let refusal =
+                Refusal::ChangedMeanwhile { field: "replaced_version", subject: "the policy" };
+            return Ok(reader.refuse(event, refusal));
         }
         if let Some(oldest) = edit.version_to_evict() {
             let found = FoundPolicy::Stored(edit.policy.clone());

@@ -242,7 +242,8 @@ impl Trial {
         let (choice, cluster) = (self.random.below(14), &mut self.cluster);
         let (world, root) = (&mut cluster.world, &cluster.root);
         match choice {
-            0 => world.administer(root, |ctx, by, _| tag_resource(ctx, by, &key_ref(key), &tag)),
+            0 => world
+                .administer(root, |ctx, by, _| tag_resource(ctx, by, &key_ref(key), &tag, None)),
             1 => world.administer(root, |ctx, by, _| tag_user(ctx, by, &user(&principal), &tag)),
             2 | 3 => cluster.add_alias(alias, key),
             4 => cluster.set_key_policy(key, &on_key),

@@ -75,7 +75,9 @@ fn materials_that_expire_together_all_go_and_get_records_however_long_the_tags_a
     }
     let longest = |number| (format!("{number:02}{}", "語".repeat(126)), "語".repeat(256));
     let (key, tags) = (key_ref(site.key), Tags::new("tags", (0..50).map(longest)).unwrap());
-    site.world.administer(&site.root, |ctx, by, _| tag_resource(ctx, by, &key, &tags)).unwrap();
+    site.world
+        .administer(&site.root, |ctx, by, _| tag_resource(ctx, by, &key, &tags, None))
+        .unwrap();
 
     site.world.stamp = valid_to;
     assert_eq!(site.world.carry_out_first(), Some(TransactionVerdict::Admitted));

@@ -68,7 +68,8 @@ impl KeysService {
     ) -> Result<v1::PutKeyPolicyResponse, HandlerError> {
         let key = parse_managed_key("key_id", &request.key_id)?;
         let bypass = request.bypass_policy_lockout_safety_check;
-        let policy = NewKeyPolicy::new(request.policy, bypass)?;
+        let replaced = model::ReplacedDigest::parse(&request.replaced_sha256)?;
+        let policy = NewKeyPolicy::new(request.policy, bypass)?.replacing(replaced);
         commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
             model::put_key_policy(ctx, by, &key, &policy)
         })

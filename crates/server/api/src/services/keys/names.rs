@@ -75,8 +75,9 @@ impl KeysService {
         if tags.is_empty() {
             return Err(errors::invalid_argument("tags", "is required").into());
         }
+        let replaced = model::ReplacedDigest::parse(&request.replaced_sha256)?;
         commit(&self.core, &caller, RequestEffect::Create, |ctx, by, _| {
-            model::tag_resource(ctx, by, &validated, &tags)
+            model::tag_resource(ctx, by, &validated, &tags, replaced.as_ref())
         })
         .await?;
         Ok(v1::TagResourceResponse { unchanged: caller.changed_nothing() })

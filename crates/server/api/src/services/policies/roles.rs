@@ -101,7 +101,8 @@ impl PoliciesService {
             request.trust_policy,
             request.max_session_seconds,
             request.description,
-        )?;
+        )?
+        .replacing(model::ReplacedDigest::parse(&request.replaced_sha256)?);
         let advice = commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
             let advice = settings.advice(ctx)?;
             Ok(model::update_role(ctx, by, &principal, &settings)?.map(|()| advice))

@@ -19,7 +19,8 @@ fn tags() -> Vec<Tag> {
 }
 
 async fn tag(caller: &Caller, key_id: &str) {
-    let request = TagResourceRequest { key_id: key_id.to_owned(), tags: tags() };
+    let request =
+        TagResourceRequest { key_id: key_id.to_owned(), tags: tags(), ..Default::default() };
     caller.keys().tag_resource(request).await.unwrap();
 }
 
