@@ -83,6 +83,8 @@ answers_one! {
     generate_data_key_without_plaintext(GenerateDataKeyWithoutPlaintextRequest)
         -> GenerateDataKeyWithoutPlaintextResponse;
     generate_data_keys(GenerateDataKeysRequest) -> GenerateDataKeysResponse;
+    generate_data_keys_without_plaintext(GenerateDataKeysWithoutPlaintextRequest)
+        -> GenerateDataKeysWithoutPlaintextResponse;
     generate_data_key_pair(GenerateDataKeyPairRequest) -> GenerateDataKeyPairResponse;
     generate_data_key_pair_without_plaintext(GenerateDataKeyPairWithoutPlaintextRequest)
         -> GenerateDataKeyPairWithoutPlaintextResponse;
@@ -91,6 +93,7 @@ answers_one! {
     decrypt(DecryptRequest) -> DecryptResponse;
     decrypt_batch(DecryptBatchRequest) -> DecryptBatchResponse;
     re_encrypt(ReEncryptRequest) -> ReEncryptResponse;
+    re_encrypt_batch(ReEncryptBatchRequest) -> ReEncryptBatchResponse;
     sign(SignRequest) -> SignResponse;
     sign_batch(SignBatchRequest) -> SignBatchResponse;
     verify(VerifyRequest) -> VerifyResponse;

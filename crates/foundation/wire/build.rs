@@ -45,6 +45,7 @@ const REDACTED: &[&str] = &[
     "GenerateDataKeyResponse",
     "GenerateDataKeyWithoutPlaintextRequest",
     "GenerateDataKeysRequest",
+    "GenerateDataKeysWithoutPlaintextRequest",
     "GenerateMacRequest",
     "GenerateMacResponse",
     "GenerateRandomResponse",

@@ -15,11 +15,17 @@ pub fn operation_supports_algorithm(operation: Operation, algorithm: KeyAlgorith
         Op::GenerateDataKey
         | Op::GenerateDataKeyWithoutPlaintext
         | Op::GenerateDataKeys
+        | Op::GenerateDataKeysWithoutPlaintext
         | Op::GenerateDataKeyPair
         | Op::GenerateDataKeyPairWithoutPlaintext => {
             algorithm == KeyAlgorithm::Encryption(EncryptionAlgorithm::SymmetricDefault)
         }
-        Op::Encrypt | Op::EncryptBatch | Op::Decrypt | Op::DecryptBatch | Op::ReEncrypt => {
+        Op::Encrypt
+        | Op::EncryptBatch
+        | Op::Decrypt
+        | Op::DecryptBatch
+        | Op::ReEncrypt
+        | Op::ReEncryptBatch => {
             matches!(algorithm, KeyAlgorithm::Encryption(_))
         }
         Op::Sign | Op::SignBatch | Op::Verify | Op::VerifyBatch => {

@@ -162,6 +162,8 @@ pub struct EventItemDraft {
     pub message_digest: Option<String>,
     /// Whether the item is a refusal that is only counted once its caller's budget is used up.
     pub(crate) is_limited: bool,
+    /// Whether the item only repeats the refusal of the other side of its re-encryption.
+    pub(crate) repeats_refusal: bool,
     /// In an event of `CountRefusals`: the operation that was refused, and how often.
     pub(crate) counted: Option<(Operation, u64)>,
 }
@@ -176,6 +178,7 @@ impl EventItemDraft {
             context: Arc::clone(context),
             message_digest: None,
             is_limited: false,
+            repeats_refusal: false,
             counted: None,
         }
     }

@@ -1,5 +1,7 @@
 //! Reads the fields of a JSON object as leniently as Vault does, and refuses those that nobody read.
 
+use std::fmt;
+
 use data_encoding::BASE64;
 use serde_json::{Map, Value};
 
@@ -34,7 +36,7 @@ impl Fields {
     pub(crate) fn take<T>(
         &mut self,
         name: &str,
-        form: &str,
+        form: impl fmt::Display,
         convert: impl FnOnce(Value) -> Option<T>,
     ) -> Result<Option<T>, TransitError> {
         let wrong = || TransitError::invalid(format!("{name} must be {form}"));
@@ -46,7 +48,7 @@ impl Fields {
     pub(crate) fn scalar<T>(
         &mut self,
         name: &str,
-        form: &str,
+        form: impl fmt::Display,
         convert: impl FnOnce(&str) -> Option<T>,
     ) -> Result<Option<T>, TransitError> {
         self.take(name, form, |value| match value {
@@ -91,8 +93,9 @@ impl Fields {
         name: &str,
         part: &str,
     ) -> Result<(), TransitError> {
-        let form = format!("{}, as in the path", quoted(part));
-        self.scalar(name, &form, |text| (text.is_empty() || text == part).then_some(())).map(drop)
+        // Every item of a batch comes here, so the text is made only for a mistake.
+        let form = fmt::from_fn(|out| write!(out, "{}, as in the path", quoted(part)));
+        self.scalar(name, form, |text| (text.is_empty() || text == part).then_some(())).map(drop)
     }
 
     /// Refuses the first field that is left.
@@ -105,5 +108,6 @@ impl Fields {
 
 /// Decodes base64. Like Vault, it skips the line breaks that the command `base64` writes.
 pub(crate) fn decode(text: &str) -> Option<Vec<u8>> {
-    BASE64.decode(text.replace(['\r', '\n'], "").as_bytes()).ok()
+    let without_breaks = || BASE64.decode(text.replace(['\r', '\n'], "").as_bytes()).ok();
+    BASE64.decode(text.as_bytes()).ok().or_else(without_breaks)
 }

@@ -60,8 +60,8 @@ impl CryptoRequest {
         read_neutral_fields(operation, name, &mut fields)?;
         let status = read_partial_failure_status(&mut fields)?;
         fields.require_off("reference", "only the items of batch_input have one")?;
-        let form = format!("a list of 1 to {BATCH_ITEMS_MAX} requests");
-        let batch = fields.take("batch_input", &form, |value| match value {
+        let form = format_args!("a list of 1 to {BATCH_ITEMS_MAX} requests");
+        let batch = fields.take("batch_input", form, |value| match value {
             Value::Array(items) if (1..=BATCH_ITEMS_MAX).contains(&items.len()) => Some(items),
             _ => None,
         })?;

@@ -154,6 +154,8 @@ pub const CLIENT_TOKEN_BYTES_MAX: usize = 128;
 pub const PRINCIPAL_NAME_BYTES_MAX: usize = 64;
 /// Maximum number of items in one batch request, such as `GenerateDataKeys` or `DecryptBatch`.
 pub const BATCH_ITEMS_MAX: usize = 256;
+/// Maximum number of items of `ReEncryptBatch`, each of which takes two items of its audit event.
+pub const RE_ENCRYPT_BATCH_ITEMS_MAX: usize = BATCH_ITEMS_MAX / 2;
 /// The audit event of a batch has the encryption context of every allowed item if these are no
 /// larger than this together.
 pub const RECORDED_BATCH_CONTEXT_BYTES: usize = 32 * 1024;

@@ -125,7 +125,8 @@ impl Operation {
     #[must_use]
     pub const fn is_batch(self) -> bool {
         // The data keys of `GenerateDataKeys` share one key, context and outcome.
-        self.row().single.is_some() && !matches!(self, Self::GenerateDataKeys)
+        self.row().single.is_some()
+            && !matches!(self, Self::GenerateDataKeys | Self::GenerateDataKeysWithoutPlaintext)
     }
 
     /// Returns the AWS service under which audit feeds report the operation.

@@ -969,6 +969,14 @@ operations! {
         second_person(ADMINISTRATOR, [SetBackupSchedule],
             "Give up all restore points, to destroy the deleted key {key}"),
         one_node("Backup/PurgeBackups");
+
+    /// Re-encrypts several ciphertext blobs.
+    ReEncryptBatch = 421: Use of ReEncrypt, Kms, [], UsesKey,
+        roles(USER, [ReEncryptFrom, ReEncryptTo]), any_node("Crypto/ReEncryptBatch", Uses);
+    /// Generates several data keys, wrapped only.
+    GenerateDataKeysWithoutPlaintext = 422: Use of GenerateDataKeyWithoutPlaintext, Kms, [], UsesKey,
+        roles(USER, [GenerateDataKeyWithoutPlaintext]),
+        any_node("Crypto/GenerateDataKeysWithoutPlaintext", Uses);
 }
 
 /// The calls that are not recorded in the audit log.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use strongroom_operations::{DenialKind, Operation, Reason, SHORTENED_MARKER};
 
-use crate::v1::Event;
+use crate::v1::{Event, EventItem};
 
 /// One operation in the audit log: an event without items, or one item of a batch event.
 #[derive(Clone, Copy)]
@@ -66,7 +66,7 @@ impl<'a> SingleOperation<'a> {
 }
 
 /// Returns the single operations of an audit event, without the items that the search did not
-/// match. `ReEncrypt` has one for the source and one for the destination.
+/// match. A re-encryption has one for its source and one for its destination.
 pub fn single_operations(event: &Event) -> impl Iterator<Item = SingleOperation<'_>> {
     let matched = event.items.iter().enumerate().filter(|(_, item)| !item.unmatched);
     let items = matched.map(|(idx, item)| {
@@ -86,6 +86,36 @@ pub fn single_operations(event: &Event) -> impl Iterator<Item = SingleOperation<
         }
     });
     items.chain(event.items.is_empty().then(|| SingleOperation::from_whole_event(event)))
+}
+
+/// Like [`single_operations`], but with one operation for each re-encryption: its destination,
+/// unless the search matched only its source.
+pub fn requested_operations(event: &Event) -> impl Iterator<Item = SingleOperation<'_>> {
+    single_operations(event).filter(move |single| matched_destination(event, *single).is_none())
+}
+
+/// Whether the event is of `ReEncrypt` or `ReEncryptBatch`. Its items are then pairs of a source and
+/// a destination.
+#[must_use]
+pub fn is_re_encryption(event: &Event) -> bool {
+    has_operation(event, Operation::ReEncrypt) || has_operation(event, Operation::ReEncryptBatch)
+}
+
+/// Whether `single` is the source of a re-encryption.
+#[must_use]
+pub fn is_source(event: &Event, single: SingleOperation<'_>) -> bool {
+    is_re_encryption(event) && single.item.is_some_and(|item| item.is_multiple_of(2))
+}
+
+/// If `single` is the source of a re-encryption, returns its destination, unless the search did not
+/// match that.
+#[must_use]
+pub fn matched_destination<'a>(
+    event: &'a Event,
+    single: SingleOperation<'_>,
+) -> Option<&'a EventItem> {
+    let source = single.item.filter(|_| is_source(event, single))?;
+    event.items.get(source + 1).filter(|destination| !destination.unmatched)
 }
 
 /// Whether an operation with this `reason` has only a part of its encryption context in the log.

@@ -87,7 +87,7 @@ impl ExportBatch {
         let request_json = crate::parse_request(event);
         self.add_record(event, SingleOperation::from_whole_event(event), &request_json);
         if self.format != ExportFormat::Json && events::is_batch(event) {
-            for (single, item) in events::single_operations(event).zip(0..event.items.len()) {
+            for (single, item) in events::requested_operations(event).zip(0..event.items.len()) {
                 self.add_record(event, single, &request_json["items"][item]);
             }
         }

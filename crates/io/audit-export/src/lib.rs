@@ -66,7 +66,15 @@ pub struct ExportSource {
 impl ExportSource {
     /// Returns the ARNs of the keys that an event or batch item concerns, without duplicates.
     fn key_arns(&self, event: &Event, single: SingleOperation<'_>) -> Vec<String> {
-        let items = event.items.iter().filter(|_| single.item.is_none()).map(|item| &*item.key_id);
+        let items: &[_] = match single.item {
+            None => &event.items,
+            // The item is the destination of a re-encryption, and its source comes before it.
+            Some(item) if strongroom_wire::events::is_re_encryption(event) => {
+                &event.items[item.saturating_sub(1)..item]
+            }
+            Some(_) => &[],
+        };
+        let items = items.iter().map(|item| &*item.key_id);
         let mut ids: Vec<_> = items.chain([single.key_id]).filter(|id| !id.is_empty()).collect();
         ids.sort_unstable();
         ids.dedup();

@@ -1,7 +1,6 @@
 //! Formats audit events as CSV, for spreadsheets.
 
 use jiff::Timestamp;
-use strongroom_operations::Operation;
 
 use crate::{
     events::{self, SingleOperation},
@@ -36,15 +35,7 @@ pub const COLUMNS: [&str; 20] = [
 /// matched the search.
 #[must_use]
 pub fn lines(event: &Event) -> String {
-    // `ReEncrypt` gets one line, for the new ciphertext, unless only the old one matched the
-    // search.
-    if events::has_operation(event, Operation::ReEncrypt) {
-        return events::single_operations(event)
-            .last()
-            .map(|single| row(event, single))
-            .unwrap_or_default();
-    }
-    events::single_operations(event).map(|single| row(event, single)).collect()
+    events::requested_operations(event).map(|single| row(event, single)).collect()
 }
 
 /// Formats one operation of an audit event as a CSV line, with the [`COLUMNS`].

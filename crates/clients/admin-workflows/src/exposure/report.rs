@@ -128,9 +128,7 @@ impl ExposureReport {
         let non_empty = |text: &String| (!text.is_empty()).then(|| text.clone());
         self.source_addresses.extend(non_empty(&event.source_address));
         self.certificates.extend(non_empty(&event.certificate_id));
-        // The source and destination of a `ReEncrypt` count as one refusal.
-        let singles = events::single_operations(event)
-            .skip((events::has_operation(event, Op::ReEncrypt) && !event.items.is_empty()).into());
+        let singles = events::requested_operations(event);
         for refused in singles.filter(|single| !single.reason.is_empty()) {
             *self
                 .refused
@@ -176,8 +174,9 @@ impl ExposureReport {
     ) {
         let rows = if is_of_other { &mut self.uses_by_others } else { &mut self.key_uses };
         for single in singles.filter(|single| single.reason.is_empty()) {
-            let operation = match (events::operation(event), single.item) {
-                (Some(Op::ReEncrypt), Some(0)) => "ReEncryptFrom",
+            let requested = events::operation(event).map(Op::single_operation);
+            let operation = match (requested, single.item) {
+                _ if events::is_source(event, single) => "ReEncryptFrom",
                 (Some(Op::ReEncrypt), Some(_)) => "ReEncryptTo",
                 (Some(Op::AccessObject), _) => value(event, "action"),
                 _ => events::single_operation_name(&event.operation),

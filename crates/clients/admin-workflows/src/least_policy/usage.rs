@@ -120,10 +120,12 @@ impl PermissionUsage {
                 // Each of its settings has an event of its own.
                 (Op::ConfigureKey, _) => {}
                 (Op::AccessObject, _) => self.object(event),
-                (Op::ReEncrypt, _) if single.item == Some(0) => {
+                _ if events::is_source(event, single) => {
                     self.allow_on_key(Action::ReEncryptFrom, single.key_id)
                 }
-                (Op::ReEncrypt, _) => self.allow_on_key(Action::ReEncryptTo, single.key_id),
+                (Op::ReEncrypt | Op::ReEncryptBatch, _) => {
+                    self.allow_on_key(Action::ReEncryptTo, single.key_id)
+                }
                 (_, Some(action)) => self.action(action, event, &request, single.key_id),
                 (_, None) => {
                     for action in required_actions(operation) {

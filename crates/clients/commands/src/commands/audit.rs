@@ -323,7 +323,7 @@ fn detail_text(event: &Event) -> String {
         parts.push(format!("items={}", event.item_count));
     }
     if event.items.iter().any(|item| item.unmatched) {
-        parts.push(format!("matching={}", events::single_operations(event).count()));
+        parts.push(format!("matching={}", events::requested_operations(event).count()));
     }
     let pairs: Vec<_> = event.encryption_context.iter().map(|(k, v)| format!("{k}={v}")).collect();
     if !pairs.is_empty() {

@@ -343,7 +343,7 @@ impl AuditLogPage {
                 rows.iter().map(|row| {
                     (
                         row.who().to_owned(),
-                        events::single_operations(&row.event).map(|single| single.count).sum(),
+                        events::requested_operations(&row.event).map(|single| single.count).sum(),
                     )
                 }),
             );

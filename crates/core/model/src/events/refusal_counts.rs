@@ -86,7 +86,7 @@ impl RefusalCounts {
         operation: Operation,
         items: impl IntoIterator<Item = &'a EventItemDraft>,
     ) {
-        for item in items {
+        for item in items.into_iter().filter(|item| !item.repeats_refusal) {
             if let Some(reason) = item.reason {
                 self.add(RefusalGroup { operation, key: item.key, reason }, 1);
             }

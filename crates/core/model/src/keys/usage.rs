@@ -51,7 +51,9 @@ pub use mac::{
     verify_mac,
 };
 pub use random::{RandomRequest, generate_random};
-pub use re_encrypt::{ReEncryptRequest, ReEncryptionResult, re_encrypt};
+pub use re_encrypt::{
+    ReEncryptBatchRequest, ReEncryptRequest, ReEncryptionResult, re_encrypt, re_encrypt_batch,
+};
 pub use sign::{
     SignBatchRequest, SignRequest, SigningResult, VerifyBatchRequest, VerifyRequest, sign,
     sign_batch, verify, verify_batch,

@@ -79,7 +79,13 @@ fn kms_call(
     if !single.context.is_empty() {
         request["encryptionContext"] = json!(single.context);
     }
-    if let (Some(Op::ReEncrypt), [from, to]) = (operation, &event.items[..]) {
+    // The record of a whole batch is followed by one for each of its re-encryptions.
+    let pair = match operation {
+        Some(Op::ReEncrypt) => Some(0),
+        Some(Op::ReEncryptBatch) => single.item.map(|item| item / 2),
+        _ => None,
+    };
+    if let Some([from, to]) = pair.and_then(|pair| event.items.chunks(2).nth(pair)) {
         request["sourceKeyId"] = json!(non_empty(&from.key_id).map(|id| source.key_arn(id)));
         request["sourceEncryptionContext"] = json!(from.encryption_context);
         request["destinationKeyId"] = json!(arn);

@@ -1,5 +1,5 @@
 //! Requests with a `batch_input`. Items share the cluster's batch calls, and so a commit and an audit
-//! event. `rewrap` and `datakey/wrapped` have no such call, so each of their items is a call.
+//! event.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,13 +11,15 @@ use strongroom_crypto::BlobHeader;
 use strongroom_node::commit::errors;
 use strongroom_operations::Reason;
 use strongroom_server_common::{statuses::status_without_metadata, transit::to_transit_error};
-use strongroom_transit::{Batch, CryptoInput, CryptoItem};
-use strongroom_wire::v1::{self, decrypt_batch_result, encrypt_batch_result};
+use strongroom_transit::{Batch, Ciphertext, CryptoInput, CryptoItem};
+use strongroom_wire::v1::{
+    self, decrypt_batch_result, encrypt_batch_result, re_encrypt_batch_result,
+};
 use tonic::{Code, Status, body::Body};
 
 use super::{
     TransitCall,
-    crypto::{decrypted_result, encrypted_result},
+    crypto::{decrypted_result, encrypted_result, rewrap_request},
     invalid,
 };
 
@@ -33,8 +35,10 @@ enum BatchCall {
     Encrypt,
     /// Each key has its own call, so that the event can say under which name it was asked for.
     Decrypt(KeyId),
+    Rewrap(KeyId),
     DataKeys {
         bytes: u32,
+        returns_plaintext: bool,
         context: Vec<(String, String)>,
     },
 }
@@ -42,17 +46,18 @@ enum BatchCall {
 impl BatchCall {
     /// Returns the batch call that can carry out an item, if there is one.
     fn for_item(item: &CryptoItem) -> Option<Self> {
+        // The item's own call explains a foreign ciphertext, or a false prefix.
+        let key_of = |ciphertext: &Ciphertext| {
+            let key = BlobHeader::parse(&ciphertext.blob).ok()?.key;
+            (key.version.0 == ciphertext.version).then_some(key.key_id)
+        };
         match &item.input {
             CryptoInput::Encrypt(_) => Some(Self::Encrypt),
-            CryptoInput::Decrypt(ciphertext) => {
-                // The item's own call explains a foreign ciphertext, or a false prefix.
-                let key = BlobHeader::parse(&ciphertext.blob).ok()?.key;
-                (key.version.0 == ciphertext.version).then_some(Self::Decrypt(key.key_id))
+            CryptoInput::Decrypt(ciphertext) => key_of(ciphertext).map(Self::Decrypt),
+            CryptoInput::Rewrap(ciphertext) => key_of(ciphertext).map(Self::Rewrap),
+            &CryptoInput::DataKey { bytes, returns_plaintext } => {
+                Some(Self::DataKeys { bytes, returns_plaintext, context: item.context.clone() })
             }
-            CryptoInput::DataKey { bytes, returns_plaintext: true } => {
-                Some(Self::DataKeys { bytes: *bytes, context: item.context.clone() })
-            }
-            CryptoInput::DataKey { .. } | CryptoInput::Rewrap(_) => None,
         }
     }
 }
@@ -78,13 +83,17 @@ fn group_items(items: Vec<(usize, CryptoItem)>) -> Vec<ItemGroup> {
         let pair_bytes = |(name, value): &(String, String)| {
             name.len() + value.len() + limits::RECORDED_PAIR_OVERHEAD_BYTES
         };
-        let context_bytes: usize = match call {
+        let (recorded_copies, items_max) = match call {
             // The event of data keys has their common context only once.
-            Some(BatchCall::DataKeys { .. }) => 0,
-            _ => item.context.iter().map(pair_bytes).sum(),
+            Some(BatchCall::DataKeys { .. }) => (0, limits::BATCH_ITEMS_MAX),
+            Some(BatchCall::Rewrap(_)) => (2, limits::RE_ENCRYPT_BATCH_ITEMS_MAX),
+            _ => (1, limits::BATCH_ITEMS_MAX),
         };
+        let context_bytes = recorded_copies * item.context.iter().map(pair_bytes).sum::<usize>();
         let has_room = |index: &usize| {
-            groups[*index].context_bytes + context_bytes <= limits::RECORDED_BATCH_CONTEXT_BYTES
+            let group = &groups[*index];
+            group.items.len() < items_max
+                && group.context_bytes + context_bytes <= limits::RECORDED_BATCH_CONTEXT_BYTES
         };
         let latest = call.as_ref().and_then(|call| latest_groups.get(call).copied());
         let index = latest.filter(has_room).unwrap_or_else(|| {
@@ -161,6 +170,8 @@ impl TransitCall<'_> {
                 // One malformed item, such as a context that is too long, fails a batch call before
                 // anything is decided. Single calls show which item that is.
                 Err(status) if errors::decided_reason(&status) == Reason::InvalidArgument => None,
+                // During an upgrade, the cluster may not offer this batch call yet.
+                Err(status) if errors::decided_reason(&status) == Reason::MemberTooOld => None,
                 Err(status) => Some(vec![Err(status); group.items.len()]),
             },
             None => None,
@@ -192,15 +203,32 @@ impl TransitCall<'_> {
         call: &BatchCall,
         items: &[CryptoItem],
     ) -> Result<Vec<ItemResult>, Status> {
+        let count = items.len().try_into().unwrap_or(u32::MAX);
         match call {
             BatchCall::Encrypt => self.encrypt_batch(alias, items).await,
             BatchCall::Decrypt(_) => self.decrypt_batch(alias, items).await,
-            BatchCall::DataKeys { bytes, context } => {
+            BatchCall::Rewrap(_) => self.rewrap_batch(alias, items).await,
+            BatchCall::DataKeys { bytes, context, returns_plaintext: false } => {
+                let request = v1::GenerateDataKeysWithoutPlaintextRequest {
+                    key_id: alias.to_owned(),
+                    encryption_context: context.iter().cloned().collect(),
+                    number_of_bytes: *bytes,
+                    count,
+                    ..<_>::default()
+                };
+                let reply: v1::GenerateDataKeysWithoutPlaintextResponse =
+                    self.call("Crypto/GenerateDataKeysWithoutPlaintext", request).await?;
+                let blobs = reply.ciphertext_blobs.into_iter().zip(items);
+                Ok(blobs
+                    .map(|(blob, item)| encrypted_result(blob, None, item.key_version))
+                    .collect())
+            }
+            BatchCall::DataKeys { bytes, context, returns_plaintext: true } => {
                 let request = v1::GenerateDataKeysRequest {
                     key_id: alias.to_owned(),
                     encryption_context: context.iter().cloned().collect(),
                     number_of_bytes: *bytes,
-                    count: items.len().try_into().unwrap_or(u32::MAX),
+                    count,
                     ..<_>::default()
                 };
                 let reply: v1::GenerateDataKeysResponse =
@@ -257,6 +285,32 @@ impl TransitCall<'_> {
             Some(Error(error)) => Err(to_status(error)),
             None => Err(errors::fault("an item of a batch has no result")),
         });
+        Ok(results.collect())
+    }
+
+    async fn rewrap_batch(
+        &self,
+        alias: &str,
+        items: &[CryptoItem],
+    ) -> Result<Vec<ItemResult>, Status> {
+        use re_encrypt_batch_result::Result::{Error, Success};
+        let to_request = |item: &CryptoItem| {
+            rewrap_request(
+                alias,
+                input_bytes(item).to_vec(),
+                item.context.iter().cloned().collect(),
+            )
+        };
+        let request = v1::ReEncryptBatchRequest { items: items.iter().map(to_request).collect() };
+        let reply: v1::ReEncryptBatchResponse = self.call("Crypto/ReEncryptBatch", request).await?;
+        let results =
+            reply.results.into_iter().zip(items).map(|(reply, item)| match reply.result {
+                Some(Success(done)) => {
+                    encrypted_result(done.ciphertext_blob, None, item.key_version)
+                }
+                Some(Error(error)) => Err(to_status(error)),
+                None => Err(errors::fault("an item of a batch has no result")),
+            });
         Ok(results.collect())
     }
 

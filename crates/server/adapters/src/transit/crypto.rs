@@ -1,5 +1,7 @@
 //! `encrypt`, `decrypt`, `rewrap` and `datakey`.
 
+use std::collections::BTreeMap;
+
 use data_encoding::BASE64;
 use http::Response;
 use serde_json::{Value, json};
@@ -48,14 +50,7 @@ impl TransitCall<'_> {
                 (reply.ciphertext_blob, None)
             }
             CryptoInput::Rewrap(ciphertext) => {
-                let request = v1::ReEncryptRequest {
-                    ciphertext_blob: own_blob(ciphertext)?,
-                    source_key_id: key_id.clone(),
-                    source_encryption_context: Clone::clone(&encryption_context),
-                    destination_key_id: key_id,
-                    destination_encryption_context: encryption_context,
-                    ..<_>::default()
-                };
+                let request = rewrap_request(alias, own_blob(ciphertext)?, encryption_context);
                 let reply: v1::ReEncryptResponse = self.call("Crypto/ReEncrypt", request).await?;
                 (reply.ciphertext_blob, None)
             }
@@ -83,6 +78,22 @@ impl TransitCall<'_> {
             }
         };
         encrypted_result(blob, plaintext.as_deref(), item.key_version)
+    }
+}
+
+/// Builds the request that moves a blob to the latest version of the key that `alias` names.
+pub(super) fn rewrap_request(
+    alias: &str,
+    ciphertext_blob: Vec<u8>,
+    context: BTreeMap<String, String>,
+) -> v1::ReEncryptRequest {
+    v1::ReEncryptRequest {
+        ciphertext_blob,
+        source_key_id: alias.to_owned(),
+        source_encryption_context: context.clone(),
+        destination_key_id: alias.to_owned(),
+        destination_encryption_context: context,
+        ..<_>::default()
     }
 }
 

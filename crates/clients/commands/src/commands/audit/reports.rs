@@ -63,12 +63,15 @@ fn count_event(counts: &mut BTreeMap<String, EventCounts>, by: StatsGrouping, ev
             StatsGrouping::Caller => principal_text(event),
             StatsGrouping::Operation => single.operation,
         };
-        let is_first = counted.insert(name);
-        if name.is_empty()
-            || (!is_first && event.operation == strongroom_operations::Operation::ReEncrypt.name())
-        {
+        // A re-encryption counts once, or once for each of its keys.
+        let is_counted_with_destination =
+            events::matched_destination(event, single).is_some_and(|destination| {
+                !matches!(by, StatsGrouping::Key) || destination.key_id == name
+            });
+        if name.is_empty() || is_counted_with_destination {
             continue;
         }
+        let is_first = counted.insert(name);
         let count = counts.entry(name.to_owned()).or_default();
         count.events += u64::from(is_first);
         count.operations += single.count;

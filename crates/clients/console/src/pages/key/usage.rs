@@ -123,10 +123,7 @@ impl KeyUsageCharts {
         // would stretch the time axis over a gap.
         for event in found.iter().filter(|event| event.complete) {
             let mut count = 0;
-            // The source and destination of a `ReEncrypt` can both be this key, and count once.
-            let is_one = events::has_operation(event, crate::Operation::ReEncrypt);
-            for single in events::single_operations(event).take(if is_one { 1 } else { usize::MAX })
-            {
+            for single in events::requested_operations(event) {
                 if single.reason.is_empty() {
                     count += single.count;
                 } else {

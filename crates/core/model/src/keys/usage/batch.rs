@@ -26,7 +26,11 @@ pub struct BatchResults<R> {
 
 /// Checks that a batch has 1 to 256 items.
 pub(super) fn check_batch_size<T>(items: &[T]) -> Result<(), Refusal> {
-    let max = limits::BATCH_ITEMS_MAX;
+    check_item_count(items, limits::BATCH_ITEMS_MAX)
+}
+
+/// Checks that a batch has 1 to `max` items.
+pub(super) fn check_item_count<T>(items: &[T], max: usize) -> Result<(), Refusal> {
     let problem = match items.len() {
         0 => FieldProblem::Missing,
         len if len > max => FieldProblem::TooLong { max, unit: "items" },
@@ -63,7 +67,7 @@ pub(super) fn decide_items<T, R>(
 
 /// Like [`decide_items`], for a decision that has already begun to read and to draft its event.
 pub(super) fn decide_items_of_event<T, R>(
-    mut reader: DecisionReader<'_>,
+    reader: DecisionReader<'_>,
     caller: &AuthenticatedCaller,
     event: EventDraft,
     items: &[T],
@@ -71,13 +75,42 @@ pub(super) fn decide_items_of_event<T, R>(
     mut item: impl FnMut(&mut DecisionReader<'_>, &T) -> CheckedResource<R>,
     version: impl Fn(&R) -> KeyVersion,
 ) -> Result<DecisionOutcome<BatchResults<R>>, ReadError> {
-    let (ctx, operation) = (reader.ctx, event.operation());
-    let count = u32::try_from(items.len()).expect("bounded by BATCH_ITEMS_MAX");
-    let event = event.with_item_count(count);
-    let proof = or_refuse!(reader, event, permit_batch(caller, operation));
     let empty_context = Arc::default();
-    let mut results = Vec::with_capacity(items.len());
-    let mut drafts = Vec::with_capacity(items.len());
+    decide_drafted_items(reader, caller, event, items, |reader, requested| {
+        let result = item(reader, requested)?.map(|(result, _)| result);
+        let audit_info = audit_info_of(requested);
+        let draft = EventItemDraft {
+            version: result.as_ref().ok().map(&version),
+            reason: result.as_ref().err().map(Refusal::reason),
+            ..EventItemDraft::new(
+                audit_info.key.or(reader.key_of_alias()),
+                audit_info.context.unwrap_or(&empty_context),
+            )
+        };
+        Ok(DecidedItem { result, drafts: [draft] })
+    })
+}
+
+/// The result of one item of a batch request, and the `N` items that the audit event has for it.
+pub(super) struct DecidedItem<R, const N: usize> {
+    pub(super) result: Result<R, Refusal>,
+    pub(super) drafts: [EventItemDraft; N],
+}
+
+/// Like [`decide_items_of_event`], for an operation that drafts the items of its event itself.
+pub(super) fn decide_drafted_items<T, R, const N: usize>(
+    mut reader: DecisionReader<'_>,
+    caller: &AuthenticatedCaller,
+    event: EventDraft,
+    items: &[T],
+    mut item: impl FnMut(&mut DecisionReader<'_>, &T) -> Result<DecidedItem<R, N>, ReadError>,
+) -> Result<DecisionOutcome<BatchResults<R>>, ReadError> {
+    let (ctx, operation) = (reader.ctx, event.operation());
+    let to_count = |count: usize| u32::try_from(count).expect("bounded by BATCH_ITEMS_MAX");
+    let event = event.with_item_count(to_count(items.len()));
+    let proof = or_refuse!(reader, event, permit_batch(caller, operation));
+    let mut results: Vec<Result<R, Refusal>> = Vec::with_capacity(items.len());
+    let mut all_drafts: Vec<EventItemDraft> = Vec::with_capacity(N * items.len());
     // The alias by which all items so far have named their key.
     let mut common_alias = None;
     for requested in items {
@@ -85,42 +118,35 @@ pub(super) fn decide_items_of_event<T, R>(
             return Err(ReadError::abandoned(RowTable::Keys));
         }
         reader.forget_secret_reads();
-        let result = item(&mut reader, requested)?.map(|(result, _)| result);
+        let DecidedItem { result, drafts } = item(&mut reader, requested)?;
         let alias = reader.take_alias();
-        let named = alias.as_ref().map(|(_, key)| *key);
         common_alias =
-            alias.filter(|alias| drafts.is_empty() || common_alias.as_ref() == Some(alias));
-        let audit_info = audit_info_of(requested);
-        drafts.push(EventItemDraft {
-            version: result.as_ref().ok().map(&version),
-            reason: result.as_ref().err().map(Refusal::reason),
-            is_limited: result.as_ref().is_err_and(|refusal| reader.is_limited(refusal)),
-            ..EventItemDraft::new(
-                audit_info.key.or(named),
-                audit_info.context.unwrap_or(&empty_context),
-            )
-        });
+            alias.filter(|alias| results.is_empty() || common_alias.as_ref() == Some(alias));
+        let is_limited = result.as_ref().is_err_and(|refusal| reader.is_limited(refusal));
+        all_drafts.extend(drafts.map(|draft| EventItemDraft { is_limited, ..draft }));
         results.push(result);
     }
     // If nothing else is left of a batch, the node limits it as a whole, and commits nothing.
-    let is_limited = drafts.iter().all(|draft| draft.is_limited);
+    let is_limited = all_drafts.iter().all(|draft| draft.is_limited);
     let leaves_out = caller.is_over_refusal_budget && !is_limited;
     let mut left_out = Vec::new();
-    let mut recorded = Vec::with_capacity(drafts.len());
-    for (position, (draft, result)) in drafts.into_iter().zip(&mut results).enumerate() {
+    let mut recorded = Vec::with_capacity(all_drafts.len());
+    for (index, draft) in all_drafts.into_iter().enumerate() {
         if leaves_out && draft.is_limited {
-            *result = Err(Refusal::DenialLimit);
-            left_out.push((position, draft));
+            results[index / N] = Err(Refusal::DenialLimit);
+            left_out.push((index / N, draft));
         } else {
             recorded.push(draft);
         }
     }
-    let mut event = add_refusals_of_items(event.with_batch_items(recorded), &results);
+    let recorded_count = to_count(recorded.len() / N);
+    let event = event.with_batch_items(recorded).with_item_count(recorded_count);
+    let mut event = add_refusals_of_items(event, &results);
     if let Some((alias, key)) = common_alias {
         event = event.through_alias(&alias, key);
     }
     if !left_out.is_empty() {
-        event = event.parameter("counted_items", &left_out.len().to_string());
+        event = event.parameter("counted_items", &(left_out.len() / N).to_string());
     }
     (event.is_limited, event.left_out_items) = (is_limited, left_out);
     Ok(reader.allow(proof, event, BatchResults { items: results }))

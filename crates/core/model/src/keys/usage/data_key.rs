@@ -1,4 +1,4 @@
-//! The operations `GenerateDataKey`, `GenerateDataKeyWithoutPlaintext` and `GenerateDataKeys`.
+//! The operations `GenerateDataKey` and `GenerateDataKeys`, with and without the plaintext.
 
 use std::sync::Arc;
 
@@ -18,14 +18,6 @@ use crate::{
     rows::read::ReadError,
 };
 
-/// Which data key operation was requested: one key, one key without its plaintext, or several keys.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum DataKeyOperation {
-    One,
-    WithoutPlaintext,
-    Many(u32),
-}
-
 /// A validated request to generate one or more data keys.
 #[derive(Clone)]
 pub struct DataKeysRequest {
@@ -35,8 +27,10 @@ pub struct DataKeysRequest {
     context: Arc<Context>,
     /// The length of each data key to generate.
     data_key_bytes: usize,
-    /// Whether one data key, one without its plaintext, or several were requested.
-    requested_operation: DataKeyOperation,
+    /// The number of data keys, if the request is one for several.
+    count: Option<u32>,
+    /// Whether the caller also gets each data key in plaintext.
+    returns_plaintext: bool,
     /// Whether the request is only checked, without generating data keys.
     dry_run: bool,
 }
@@ -55,7 +49,8 @@ impl DataKeysRequest {
             key,
             context,
             data_key_bytes,
-            requested_operation: DataKeyOperation::One,
+            count: None,
+            returns_plaintext: true,
             dry_run: false,
         })
     }
@@ -68,10 +63,7 @@ impl DataKeysRequest {
         spec: u32,
         number_of_bytes: u32,
     ) -> Result<Self, Refusal> {
-        Ok(Self {
-            requested_operation: DataKeyOperation::WithoutPlaintext,
-            ..Self::one(key, context, spec, number_of_bytes)?
-        })
+        Self::one(key, context, spec, number_of_bytes).map(Self::wrapped_only)
     }
 
     /// Validates a `GenerateDataKeys` request for 1 to 256 data keys, each by the rules of
@@ -87,10 +79,14 @@ impl DataKeysRequest {
         if !(1..=max).contains(&u64::from(count)) {
             return Err(Refusal::invalid("count", FieldProblem::OutOfRange { min: 1, max }));
         }
-        Ok(Self {
-            requested_operation: DataKeyOperation::Many(count),
-            ..Self::one(key, context, spec, number_of_bytes)?
-        })
+        Ok(Self { count: Some(count), ..Self::one(key, context, spec, number_of_bytes)? })
+    }
+
+    /// Makes the request return its data keys only wrapped, which is another operation and needs
+    /// another right.
+    #[must_use]
+    pub fn wrapped_only(self) -> Self {
+        Self { returns_plaintext: false, ..self }
     }
 
     /// Sets whether the request is only checked, without returning a result.
@@ -99,13 +95,13 @@ impl DataKeysRequest {
         Self { dry_run, ..self }
     }
 
-    /// Returns which of `GenerateDataKey`, `GenerateDataKeyWithoutPlaintext` and `GenerateDataKeys`
-    /// was requested.
+    /// Returns the operation that was requested.
     fn operation(&self) -> Operation {
-        match self.requested_operation {
-            DataKeyOperation::One => Operation::GenerateDataKey,
-            DataKeyOperation::WithoutPlaintext => Operation::GenerateDataKeyWithoutPlaintext,
-            DataKeyOperation::Many(_) => Operation::GenerateDataKeys,
+        match (self.count, self.returns_plaintext) {
+            (None, true) => Operation::GenerateDataKey,
+            (None, false) => Operation::GenerateDataKeyWithoutPlaintext,
+            (Some(_), true) => Operation::GenerateDataKeys,
+            (Some(_), false) => Operation::GenerateDataKeysWithoutPlaintext,
         }
     }
 }
@@ -132,7 +128,7 @@ fn data_key_length(spec: u32, number_of_bytes: u32) -> Result<usize, Refusal> {
 pub struct GeneratedDataKey {
     /// The data key, wrapped under the requested key.
     pub blob: Vec<u8>,
-    /// The plaintext data key, or `None` for `GenerateDataKeyWithoutPlaintext`.
+    /// The plaintext data key, or `None` if it was requested only wrapped.
     pub plaintext: Option<DataKey>,
 }
 
@@ -153,11 +149,8 @@ pub fn generate_data_keys(
     let operation = request.operation();
     let event = EventDraft::by_caller(caller, operation)
         .key(request.key.local_key_id(ctx.cluster))
-        .context(&request.context);
-    let event = match request.requested_operation {
-        DataKeyOperation::Many(count) => event.with_item_count(count),
-        DataKeyOperation::One | DataKeyOperation::WithoutPlaintext => event,
-    };
+        .context(&request.context)
+        .with_item_count(request.count.unwrap_or(0));
     let mut reader = DecisionReader::for_caller(ctx, caller);
     let algorithm = KeyAlgorithm::Encryption(EncryptionAlgorithm::SymmetricDefault);
     let access_request = AccessRequest {
@@ -166,15 +159,11 @@ pub fn generate_data_keys(
     };
     let usable = find_usable_key(&mut reader, caller, access_request, &request.key)?;
     let (usable, proof) = or_refuse!(reader, event, refuse_if_dry_run(request.dry_run, usable));
-    let count =
-        if let DataKeyOperation::Many(count) = request.requested_operation { count } else { 1 };
-    let data_keys = (0..count)
+    let data_keys = (0..request.count.unwrap_or(1))
         .map(|_| {
             let plaintext = DataKey::generate(request.data_key_bytes, &mut entropy);
             let blob = usable.encrypt(&request.context, plaintext.expose(), entropy);
-            let plaintext = (request.requested_operation != DataKeyOperation::WithoutPlaintext)
-                .then_some(plaintext);
-            GeneratedDataKey { blob, plaintext }
+            GeneratedDataKey { blob, plaintext: request.returns_plaintext.then_some(plaintext) }
         })
         .collect();
     let event = event.version(usable.version);

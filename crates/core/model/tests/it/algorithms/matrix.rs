@@ -8,11 +8,12 @@ use strongroom_model::{
     BatchResults, CiphertextSide, DataKeyPairRequest, DataKeysRequest, DecapsulateRequest,
     DecisionOutcome, DecryptBatchRequest, DecryptRequest, EncapsulateRequest, EncryptBatchRequest,
     EncryptRequest, KeyAlgorithm, KeySpec, KeyState, KeyUsage, MacBatchRequest, MacRequest,
-    ReEncryptRequest, ReadError, Refusal, SharedSecretRequest, SignBatchRequest,
-    VerifyBatchRequest, VerifyMacRequest, VerifyRequest, decapsulate, decrypt, decrypt_batch,
-    derive_shared_secret, encapsulate, encrypt, encrypt_batch, generate_data_key_pair,
-    generate_data_keys, generate_mac, generate_mac_batch, operation_supports_algorithm, re_encrypt,
-    sign, sign_batch, supported_algorithms, verify, verify_batch, verify_mac,
+    ReEncryptBatchRequest, ReEncryptRequest, ReadError, Refusal, SharedSecretRequest,
+    SignBatchRequest, VerifyBatchRequest, VerifyMacRequest, VerifyRequest, decapsulate, decrypt,
+    decrypt_batch, derive_shared_secret, encapsulate, encrypt, encrypt_batch,
+    generate_data_key_pair, generate_data_keys, generate_mac, generate_mac_batch,
+    operation_supports_algorithm, re_encrypt, re_encrypt_batch, sign, sign_batch,
+    supported_algorithms, verify, verify_batch, verify_mac,
 };
 
 use super::{Scene, public_key, sign_request, taken};
@@ -39,6 +40,7 @@ impl Cell<'_> {
                 Operation::GenerateDataKey
                 | Operation::GenerateDataKeyWithoutPlaintext
                 | Operation::GenerateDataKeys
+                | Operation::GenerateDataKeysWithoutPlaintext
                 | Operation::GenerateDataKeyPair
                 | Operation::GenerateDataKeyPairWithoutPlaintext,
                 _,
@@ -62,6 +64,9 @@ impl Cell<'_> {
                 DataKeysRequest::without_plaintext(name, empty, 1, 0)
             }
             Operation::GenerateDataKeys => DataKeysRequest::many(name, empty, 1, 0, 2),
+            Operation::GenerateDataKeysWithoutPlaintext => {
+                DataKeysRequest::many(name, empty, 1, 0, 2).map(DataKeysRequest::wrapped_only)
+            }
             operation => {
                 let spec = KeySpec::EccNistP256.number();
                 let asked = DataKeyPairRequest::new(name, empty, spec).unwrap();
@@ -99,6 +104,10 @@ impl Cell<'_> {
             _ => {
                 let asked = ReEncryptRequest::new(source, name, empty);
                 let asked = asked.with_algorithm(number).unwrap().dry_run(self.dry_run);
+                if self.operation == Operation::ReEncryptBatch {
+                    let asked = ReEncryptBatchRequest::new(vec![asked]).unwrap();
+                    return told_first(re_encrypt_batch(&ctx, &by, &asked, &mut entropy));
+                }
                 told(re_encrypt(&ctx, &by, &asked, &mut entropy))
             }
         }

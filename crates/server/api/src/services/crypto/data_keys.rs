@@ -14,6 +14,7 @@ use strongroom_node::{
     },
     core::NodeCore,
     entropy::OsEntropy,
+    membership::migration::require_newest_version,
 };
 use strongroom_wire::v1;
 use tonic::Status;
@@ -118,6 +119,35 @@ impl CryptoService {
         });
         Ok(v1::GenerateDataKeysResponse {
             data_keys: data_keys.collect(),
+            key_id: result.key.arn,
+            key_material_id: result.key.material.to_string(),
+        })
+    }
+
+    /// Handles `GenerateDataKeysWithoutPlaintext`: like `GenerateDataKeys`, but returns the data keys
+    /// only encrypted.
+    pub(super) async fn generate_data_keys_without_plaintext(
+        &self,
+        caller: UnverifiedCaller,
+        request: v1::GenerateDataKeysWithoutPlaintextRequest,
+    ) -> Result<v1::GenerateDataKeysWithoutPlaintextResponse, HandlerError> {
+        require_newest_version(&self.core)?;
+        let validated = DataKeysRequest::many(
+            parse_key("key_id", &request.key_id)?,
+            parse_context("encryption_context", request.encryption_context)?,
+            enum_from_wire(request.key_spec),
+            request.number_of_bytes,
+            request.count,
+        )?
+        .wrapped_only()
+        .dry_run(request.dry_run);
+        let result = commit_data_keys(&self.core, &caller, &validated).await?;
+        Ok(v1::GenerateDataKeysWithoutPlaintextResponse {
+            ciphertext_blobs: result
+                .data_keys
+                .into_iter()
+                .map(|generated| generated.blob)
+                .collect(),
             key_id: result.key.arn,
             key_material_id: result.key.material.to_string(),
         })

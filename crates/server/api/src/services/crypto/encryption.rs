@@ -4,9 +4,12 @@ use strongroom_base::limits;
 use strongroom_crypto::SecretBytes;
 use strongroom_model::{
     self as model, CiphertextSide, DecryptBatchRequest, DecryptRequest, DecryptionResult,
-    EncryptBatchRequest, EncryptRequest, EncryptionResult, ReEncryptRequest,
+    EncryptBatchRequest, EncryptRequest, EncryptionResult, ReEncryptBatchRequest, ReEncryptRequest,
+    ReEncryptionResult,
 };
-use strongroom_node::commit::caller::UnverifiedCaller;
+use strongroom_node::{
+    commit::caller::UnverifiedCaller, membership::migration::require_newest_version,
+};
 use strongroom_server_common::transit::OpenEarlierKeys;
 use strongroom_wire::v1;
 use tonic::{Extensions, Status};
@@ -84,6 +87,49 @@ fn to_decrypt_response(decrypted: &DecryptionResult) -> v1::DecryptResponse {
         key_id: decrypted.key.arn.clone(),
         key_material_id: decrypted.key.material.to_string(),
         encryption_algorithm: enum_to_wire(decrypted.algorithm.number()),
+    }
+}
+
+/// Validates a gRPC `ReEncrypt` request, and converts it to the model's type.
+fn parse_re_encrypt_request(
+    request: v1::ReEncryptRequest,
+    extensions: &Extensions,
+) -> Result<ReEncryptRequest, HandlerError> {
+    let from_context =
+        parse_context("source_encryption_context", request.source_encryption_context)?;
+    let source = if ignores_ciphertext(&request.dry_run_modifiers, request.dry_run)? {
+        Ok(DecryptRequest::without_ciphertext(
+            from_context,
+            parse_key("source_key_id", &request.source_key_id)?,
+        ))
+    } else {
+        let key = parse_optional_key("source_key_id", &request.source_key_id)?;
+        DecryptRequest::new(request.ciphertext_blob, from_context, key)
+    };
+    let (from, to) = (
+        enum_from_wire(request.source_encryption_algorithm),
+        enum_from_wire(request.destination_encryption_algorithm),
+    );
+    let source = source.and_then(|source| source.with_algorithm(from, CiphertextSide::Source));
+    let destination = parse_key("destination_key_id", &request.destination_key_id)?;
+    let to_context =
+        parse_context("destination_encryption_context", request.destination_encryption_context)?;
+    let source = source?.opening_earlier_keys(extensions.get::<OpenEarlierKeys>().is_some());
+    let validated = ReEncryptRequest::new(source, destination, to_context).with_algorithm(to)?;
+    Ok(validated.dry_run(request.dry_run))
+}
+
+/// Converts a new ciphertext, with the keys and algorithms of both sides, to the gRPC response of
+/// `ReEncrypt`.
+fn to_re_encrypt_response(done: ReEncryptionResult) -> v1::ReEncryptResponse {
+    v1::ReEncryptResponse {
+        ciphertext_blob: done.blob,
+        source_key_id: done.source.arn,
+        key_id: done.destination.arn,
+        source_encryption_algorithm: enum_to_wire(done.source_algorithm.number()),
+        destination_encryption_algorithm: enum_to_wire(done.destination_algorithm.number()),
+        source_key_material_id: done.source.material.to_string(),
+        destination_key_material_id: done.destination.material.to_string(),
     }
 }
 
@@ -176,44 +222,38 @@ impl CryptoService {
         (caller, extensions): (UnverifiedCaller, Extensions),
         request: v1::ReEncryptRequest,
     ) -> Result<v1::ReEncryptResponse, HandlerError> {
-        let from_context =
-            parse_context("source_encryption_context", request.source_encryption_context)?;
-        let source = if ignores_ciphertext(&request.dry_run_modifiers, request.dry_run)? {
-            Ok(DecryptRequest::without_ciphertext(
-                from_context,
-                parse_key("source_key_id", &request.source_key_id)?,
-            ))
-        } else {
-            let key = parse_optional_key("source_key_id", &request.source_key_id)?;
-            DecryptRequest::new(request.ciphertext_blob, from_context, key)
-        };
-        let (from, to) = (
-            enum_from_wire(request.source_encryption_algorithm),
-            enum_from_wire(request.destination_encryption_algorithm),
-        );
-        let source = source.and_then(|source| source.with_algorithm(from, CiphertextSide::Source));
-        let destination = parse_key("destination_key_id", &request.destination_key_id)?;
-        let to_context = parse_context(
-            "destination_encryption_context",
-            request.destination_encryption_context,
-        )?;
-        let source = source?.opening_earlier_keys(extensions.get::<OpenEarlierKeys>().is_some());
-        let validated = ReEncryptRequest::new(source, destination, to_context)
-            .with_algorithm(to)?
-            .dry_run(request.dry_run);
+        let validated = parse_re_encrypt_request(request, &extensions)?;
         let done =
             run_key_operation(&self.core, caller, validated.is_slow(), move |ctx, by, entropy| {
                 model::re_encrypt(ctx, by, &validated, entropy)
             })
             .await?;
-        Ok(v1::ReEncryptResponse {
-            ciphertext_blob: done.blob,
-            source_key_id: done.source.arn,
-            key_id: done.destination.arn,
-            source_encryption_algorithm: enum_to_wire(done.source_algorithm.number()),
-            destination_encryption_algorithm: enum_to_wire(done.destination_algorithm.number()),
-            source_key_material_id: done.source.material.to_string(),
-            destination_key_material_id: done.destination.material.to_string(),
+        Ok(to_re_encrypt_response(done))
+    }
+
+    /// Handles `ReEncryptBatch`: re-encrypts several ciphertexts with one audit record. Each item has
+    /// its own result.
+    pub(super) async fn re_encrypt_batch(
+        &self,
+        (caller, extensions): (UnverifiedCaller, Extensions),
+        request: v1::ReEncryptBatchRequest,
+    ) -> Result<v1::ReEncryptBatchResponse, HandlerError> {
+        use v1::re_encrypt_batch_result::Result as ItemResult;
+        require_newest_version(&self.core)?;
+        let items =
+            parse_batch_items(request.items, |item| parse_re_encrypt_request(item, &extensions))?;
+        let slow = items.iter().any(ReEncryptRequest::is_slow);
+        let validated = ReEncryptBatchRequest::new(items)?;
+        let done = run_key_operation(&self.core, caller, slow, move |ctx, by, entropy| {
+            model::re_encrypt_batch(ctx, by, &validated, entropy)
         })
+        .await?;
+        let results = done.items.into_iter().map(|item| v1::ReEncryptBatchResult {
+            result: Some(match item {
+                Ok(moved) => ItemResult::Success(to_re_encrypt_response(moved)),
+                Err(refusal) => ItemResult::Error(item_error(&refusal)),
+            }),
+        });
+        Ok(v1::ReEncryptBatchResponse { results: results.collect() })
     }
 }

@@ -92,7 +92,9 @@ impl Probe {
             Op::GenerateDataKey | Op::GenerateDataKeyWithoutPlaintext => {
                 with(of_data_key, "number_of_bytes", 16)
             }
-            Op::GenerateDataKeys => with(with(of_data_key, "number_of_bytes", 16), "count", 2),
+            Op::GenerateDataKeys | Op::GenerateDataKeysWithoutPlaintext => {
+                with(with(of_data_key, "number_of_bytes", 16), "count", 2)
+            }
             Op::GenerateDataKeyPair | Op::GenerateDataKeyPairWithoutPlaintext => {
                 with(of_data_key, "key_pair_spec", "DATA_KEY_PAIR_SPEC_ECC_NIST_P256")
             }
@@ -120,6 +122,7 @@ impl Probe {
             }
             Op::EncryptBatch => batch_of(Op::Encrypt),
             Op::DecryptBatch => batch_of(Op::Decrypt),
+            Op::ReEncryptBatch => batch_of(Op::ReEncrypt),
             Op::SignBatch => batch_of(Op::Sign),
             Op::VerifyBatch => batch_of(Op::Verify),
             Op::GenerateMacBatch => batch_of(Op::GenerateMac),
