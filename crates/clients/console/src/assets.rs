@@ -33,6 +33,7 @@ assets! {
     "console.css": "text/css; charset=utf-8";
     "console.js": "text/javascript; charset=utf-8";
     "ceremony.js": "text/javascript; charset=utf-8";
+    "ceremony-worker.js": "text/javascript; charset=utf-8";
     "audit.js": "text/javascript; charset=utf-8";
     "import.js": "text/javascript; charset=utf-8";
     "icon.svg": "image/svg+xml";
