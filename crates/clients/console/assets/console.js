@@ -1,19 +1,51 @@
 // What every page can have: buttons that copy or save a text, choices that send their form, parts that stay current.
 
-const textOf = (id) => {
-  const from = document.getElementById(id);
-  return "value" in from ? from.value : from.textContent;
+/**
+ * Returns the elements of this type that match a selector.
+ * @template {Element} T
+ * @param {string} selector
+ * @param {new () => T} type
+ * @param {ParentNode} root
+ * @returns {T[]}
+ */
+export const all = (selector, type, root = document) =>
+  [...root.querySelectorAll(selector)].flatMap((element) => (element instanceof type ? [element] : []));
+
+/**
+ * Returns an element that the page must have.
+ * @template {Element} T
+ * @param {string} selector
+ * @param {new () => T} type
+ * @param {ParentNode} root
+ * @returns {T}
+ */
+export const one = (selector, type, root = document) => {
+  const [element] = all(selector, type, root);
+  if (!element) throw new Error(`The page has no ${selector}.`);
+  return element;
 };
 
-// Says something to people who do not see the page, too.
+/** @param {unknown} error */
+export const messageOf = (error) => (error instanceof Error ? error.message : String(error));
+
+/**
+ * Shows a message at the top of the page, and has screen readers announce it.
+ * @param {string} text
+ */
 export const say = (text, isProblem = false) => {
-  const said = document.getElementById("said");
+  const said = one("#said", HTMLElement);
   said.textContent = text.replaceAll("`", "");
   said.className = `notice ${isProblem ? "bad" : "good"}`;
   said.hidden = !text;
 };
 
-for (const button of document.querySelectorAll("[data-copy]")) {
+/** @param {string | undefined} id */
+const textOf = (id = "") => {
+  const from = one(`#${CSS.escape(id)}`, HTMLElement);
+  return "value" in from ? String(from.value) : from.textContent;
+};
+
+for (const button of all("[data-copy]", HTMLElement)) {
   button.addEventListener("click", async () => {
     await navigator.clipboard.writeText(textOf(button.dataset.copy));
     const before = button.textContent;
@@ -22,40 +54,40 @@ for (const button of document.querySelectorAll("[data-copy]")) {
   });
 }
 
-for (const button of document.querySelectorAll("[data-save]")) {
+for (const button of all("[data-save]", HTMLElement)) {
   button.addEventListener("click", () => {
     const link = document.createElement("a");
     link.href = URL.createObjectURL(new Blob([textOf(button.dataset.save)], { type: "text/plain" }));
-    link.download = button.dataset.name;
+    link.download = button.dataset.name ?? "";
     link.click();
     URL.revokeObjectURL(link.href);
   });
 }
 
-for (const field of document.querySelectorAll("[data-sends]")) {
-  field.addEventListener("change", () => field.form.requestSubmit());
+for (const field of all("[data-sends]", HTMLElement)) {
+  field.addEventListener("change", () => field.closest("form")?.requestSubmit());
 }
 
 // On a phone, filters would push the list out of view. Those that are in use stay open, so that nobody overlooks them.
 if (matchMedia("(max-width: 45rem)").matches) {
   const query = new URLSearchParams(location.search);
-  for (const filters of document.querySelectorAll("details.filters")) {
-    filters.open = [...filters.querySelectorAll("[name]")].some((field) => query.get(field.name));
+  for (const filters of all("details.filters", HTMLDetailsElement)) {
+    filters.open = all("[name]", Element, filters).some((field) => query.get(field.getAttribute("name") ?? ""));
   }
 }
 
 // Choices have no pages, because a page would forget what is ticked on the others.
-for (const field of document.querySelectorAll("[data-narrows]")) {
+for (const field of all("[data-narrows]", HTMLInputElement)) {
   field.addEventListener("input", () => {
-    for (const choice of field.closest("fieldset").querySelectorAll(".tick")) {
+    for (const choice of all(".tick", HTMLElement, field.closest("fieldset") ?? document)) {
       const matches = choice.textContent.toLowerCase().includes(field.value.trim().toLowerCase());
-      choice.hidden = !matches && !choice.control.checked;
+      choice.hidden = !matches && !choice.querySelector(":checked");
     }
   });
 }
 
 // A double click must not create two of anything.
-for (const form of document.querySelectorAll("form[method=post]:has([name=csrf], [name=init_token])")) {
+for (const form of all("form[method=post]:has([name=csrf], [name=init_token])", HTMLFormElement)) {
   let sent = -Infinity;
   form.addEventListener("submit", (event) => {
     if (event.defaultPrevented) return;
@@ -65,28 +97,62 @@ for (const form of document.querySelectorAll("form[method=post]:has([name=csrf],
 }
 
 // The link that `strongroom dev` prints. Elsewhere than on this machine, a link must not sign anybody in unasked.
-const token = document.querySelector("input#token");
+const [token] = all("#token", HTMLInputElement);
 if (token && location.hash.startsWith("#token=")) {
   token.value = location.hash.slice("#token=".length);
   history.replaceState(null, "", location.pathname);
-  if (["localhost", "127.0.0.1", "[::1]"].includes(location.hostname)) token.form.requestSubmit();
+  if (["localhost", "127.0.0.1", "[::1]"].includes(location.hostname)) token.form?.requestSubmit();
 }
 
-// The overview and the state of the cluster stay current, without keeping the session alive.
-const refresh = async (live) => {
+/**
+ * Fetches a page of this console without keeping the session alive. Returns null if the node redirects the browser.
+ * @param {string} path
+ */
+export const fetchPage = async (path) => {
+  const response = await fetch(path, { headers: { "x-console-background": "1" }, signal: AbortSignal.timeout(15_000) });
+  return response.redirected ? null : new DOMParser().parseFromString(await response.text(), "text/html");
+};
+
+/**
+ * Gives a part of the page its new content, and keeps the visitor's place in it: choice, focus and scroll position.
+ * @param {HTMLElement} part
+ * @param {HTMLElement} fresh
+ */
+const update = (part, fresh) => {
+  if (part.innerHTML === fresh.innerHTML) return;
+  const controls = () => all("a, button, [tabindex]", HTMLElement, part);
+  const focused = controls().find((control) => control === document.activeElement)?.cloneNode();
+  const offsets = all(".scroll", HTMLElement, part).map((table) => table.scrollLeft);
+  const choice = part instanceof HTMLSelectElement ? part.value : "";
+  part.replaceChildren(...fresh.childNodes);
+  // If the chosen option is gone, no other takes its place.
+  if (part instanceof HTMLSelectElement) part.value = choice;
+  all(".scroll", HTMLElement, part).forEach((table, index) => { table.scrollLeft = offsets[index] ?? 0; });
+  if (focused) controls().find((control) => control.cloneNode().isEqualNode(focused))?.focus({ preventScroll: true });
+};
+
+// The parts of a page that have an id and `data-live` stay current.
+const REFRESH_MS = 5000;
+const liveParts = all("[data-live]", HTMLElement);
+let hasInput = false;
+document.addEventListener("input", () => { hasInput = true; });
+const refresh = async () => {
   try {
     if (document.hidden) return;
-    const response = await fetch(location.pathname, { headers: { "x-console-background": "1" } });
-    if (response.redirected) return location.reload();
-    const fresh = new DOMParser().parseFromString(await response.text(), "text/html").getElementById("live");
-    const isInUse = live.contains(document.activeElement) && document.activeElement.matches(":focus-visible");
-    if (!isInUse) live.replaceChildren(...fresh.childNodes);
-    say("");
+    const page = await fetchPage(location.pathname);
+    if (page) {
+      for (const part of liveParts) update(part, one(`#${part.id}`, HTMLElement, page));
+      say("");
+    } else if (hasInput) {
+      // A reload would lose what the visitor has typed.
+      say("What you see is out of date: your session has ended, or the cluster is unavailable.", true);
+    } else {
+      location.reload();
+    }
   } catch {
     say("This node does not respond. What you see is out of date.", true);
   } finally {
-    setTimeout(refresh, 5000, live);
+    setTimeout(refresh, REFRESH_MS);
   }
 };
-const live = document.getElementById("live");
-if (live) setTimeout(refresh, 5000, live);
+if (liveParts.length > 0) setTimeout(refresh, REFRESH_MS);

@@ -1,18 +1,28 @@
 // Encrypts key material before it leaves the browser: RSA_AES_KEY_WRAP_SHA_256, which is RSA-OAEP over a new AES key,
 // and that AES key over the material (RFC 5649).
 
-import { say } from "./console.js";
+import { all, messageOf, one, say } from "./console.js";
 
 const MATERIAL_MAX = 16 * 1024;
+/** @param {string} base64 */
 const bytesOf = (base64) => Uint8Array.from(atob(base64), (char) => char.charCodeAt(0));
+/** @param {Uint8Array} bytes */
 const base64Of = (bytes) => btoa(String.fromCharCode(...bytes));
 
-// One block of AES: CBC with an initial vector of zeros.
+/**
+ * One block of AES: CBC with an initial vector of zeros.
+ * @param {CryptoKey} key
+ * @param {BufferSource} bytes
+ */
 const block = async (key, bytes) => {
   const done = await crypto.subtle.encrypt({ name: "AES-CBC", iv: new Uint8Array(16) }, key, bytes);
   return new Uint8Array(done).slice(0, 16);
 };
 
+/**
+ * @param {CryptoKey} key
+ * @param {Uint8Array} material
+ */
 const wrapWithAes = async (key, material) => {
   const parts = Math.ceil(material.length / 8);
   const padded = new Uint8Array(8 + parts * 8);
@@ -35,7 +45,10 @@ const wrapWithAes = async (key, material) => {
   return padded;
 };
 
-// A private key in PEM as its bytes; everything else as it is.
+/**
+ * A private key in PEM as its bytes; everything else as it is.
+ * @param {Uint8Array} bytes
+ */
 const materialOf = (bytes) => {
   const text = new TextDecoder("latin1").decode(bytes);
   const found = text.match(/-----BEGIN PRIVATE KEY-----([^-]+)-----END PRIVATE KEY-----/);
@@ -46,29 +59,27 @@ const materialOf = (bytes) => {
   return bytes;
 };
 
-const form = document.getElementById("import");
+const [form] = all("#import", HTMLFormElement);
 form?.addEventListener("submit", async (event) => {
-  const file = document.getElementById("material").files[0];
+  const field = one("#material", HTMLInputElement);
+  const file = field.files?.[0];
   if (!file) return;
   event.preventDefault();
   try {
     if (file.size > MATERIAL_MAX) throw new Error("This file is too large for key material.");
     const material = materialOf(new Uint8Array(await file.arrayBuffer()));
     const rsa = await crypto.subtle.importKey(
-      "spki", bytesOf(form.elements.public_key.value), { name: "RSA-OAEP", hash: "SHA-256" }, false, ["encrypt"]);
+      "spki", bytesOf(one("[name=public_key]", HTMLInputElement, form).value), { name: "RSA-OAEP", hash: "SHA-256" }, false, ["encrypt"]);
     const raw = crypto.getRandomValues(new Uint8Array(32));
     const aes = await crypto.subtle.importKey("raw", raw, "AES-CBC", false, ["encrypt"]);
     const key = new Uint8Array(await crypto.subtle.encrypt({ name: "RSA-OAEP" }, rsa, raw));
     const wrapped = await wrapWithAes(aes, material);
     raw.fill(0);
     material.fill(0);
-    const all = new Uint8Array(key.length + wrapped.length);
-    all.set(key);
-    all.set(wrapped, key.length);
-    form.elements.wrapped.value = base64Of(all);
-    document.getElementById("material").value = "";
+    one("[name=wrapped]", HTMLTextAreaElement, form).value = base64Of(Uint8Array.of(...key, ...wrapped));
+    field.value = "";
     form.submit();
   } catch (error) {
-    say(error.message || "This browser can't encrypt the material.", true);
+    say(messageOf(error) || "This browser can't encrypt the material.", true);
   }
 });

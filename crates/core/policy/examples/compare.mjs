@@ -42,7 +42,7 @@ const REASONS = [
   },
   {
     reason: 'a Deny applies if it compares with a variable that has no value, and is negated',
-    explains: (test, found) =>
+    explains: (test) =>
       test.decision === 'ExplicitlyDenied' &&
       !test.values['aws:PrincipalTag/team'] &&
       conditions(test, /^(For\w+:)?StringNot/).some(([, value]) => value === '${aws:PrincipalTag/team}')

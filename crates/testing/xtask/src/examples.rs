@@ -1,4 +1,4 @@
-//! Linters and type checkers for the examples and tests that are not in Rust.
+//! Linters and type checkers for the code that is not in Rust.
 
 use std::{
     fs,
@@ -37,7 +37,6 @@ const INSTALL_MYPY: &str = "python3 -m venv . && bin/pip install --quiet \
     aws-encryption-sdk==4.0.7";
 const INSTALL_ESLINT: &str = "npm install --silent --ignore-scripts --no-audit --prefix . \
     eslint@10 @eslint/js@10 globals@17 typescript@7 @types/node@26 @aws-sdk/client-kms@3.1205.0";
-const ESLINT_CONFIG: &str = "import js from '@eslint/js'; export default [js.configs.recommended];";
 
 /// Adds a step for each language. One whose tools can't be installed is skipped.
 pub(crate) fn check(steps: &mut StepRunner) {
@@ -61,14 +60,12 @@ pub(crate) fn check(steps: &mut StepRunner) {
             "bin/mypy --strict emulator.py".to_owned(),
         ),
         (
-            "lints and types of JavaScript",
+            "types of the Node.js example",
             install("eslint", INSTALL_ESLINT),
             "node/records.mjs",
-            format!(
-                "echo \"{ESLINT_CONFIG}\" > eslint.config.mjs && npx eslint records.mjs && \
-                 npx tsc --checkJs --strict --noEmit --skipLibCheck --types node \
-                 --module nodenext records.mjs"
-            ),
+            "npx tsc --checkJs --strict --noEmit --skipLibCheck --types node \
+             --module nodenext records.mjs"
+                .to_owned(),
         ),
     ];
     for (name, folder, source, script) in checks {
@@ -95,30 +92,41 @@ pub(crate) fn check(steps: &mut StepRunner) {
     }
     check_java(steps);
     check_seal_model(steps);
-    check_javascript_tests(steps);
+    check_javascript(steps);
 }
 
-/// They run in Node.js, and send some of their functions to a browser.
-fn check_javascript_tests(steps: &mut StepRunner) {
+/// Lints every script in the checkout, and checks the types of every script of the console. Neither
+/// step has a list of files, so both cover new ones.
+fn check_javascript(steps: &mut StepRunner) {
+    // Tests run in Node.js, and send some of their functions to a browser.
     const CONFIG: &str = "import js from '@eslint/js'; import globals from 'globals'; \
         const languageOptions = { globals: { ...globals.node, ...globals.browser } }; \
-        export default [js.configs.recommended, { languageOptions }];";
-    let name = "lints of the tests in JavaScript";
-    match install("eslint", INSTALL_ESLINT) {
-        Ok(folder) => {
-            steps.step(name, || {
-                let config = folder.join("tests.config.mjs");
-                fs::write(&config, CONFIG)?;
-                let mut eslint = Command::new(folder.join("node_modules/.bin/eslint"));
-                eslint
-                    .arg("--config")
-                    .arg(config)
-                    .current_dir(root().join("crates/testing/testkit/tests"));
-                steps::run(eslint)
-            });
+        const ignores = ['target/', '**/.venv/']; \
+        export default [{ ignores }, js.configs.recommended, { languageOptions }];";
+    let names = ["lints of JavaScript", "types of the console's scripts"];
+    let folder = match install("eslint", INSTALL_ESLINT) {
+        Ok(folder) => folder,
+        Err(error) => {
+            return names.into_iter().for_each(|name| steps.skipped(name, &format!("{error:#}")));
         }
-        Err(error) => steps.skipped(name, &format!("{error:#}")),
-    }
+    };
+    let tool = |name: &str| {
+        let mut command = Command::new(folder.join("node_modules/.bin").join(name));
+        command.current_dir(root());
+        command
+    };
+    steps.step(names[0], || {
+        let config = folder.join("checkout.config.mjs");
+        fs::write(&config, CONFIG)?;
+        let mut eslint = tool("eslint");
+        eslint.arg("--config").arg(config);
+        steps::run(eslint)
+    });
+    steps.step(names[1], || {
+        let mut tsc = tool("tsc");
+        tsc.args(["--project", "crates/clients/console"]);
+        steps::run(tsc)
+    });
 }
 
 /// Its programs import each other, and no package, so they are checked where they are.
