@@ -49,6 +49,8 @@ impl Desk {
     fn follow(&self, name: &str) {
         let block = self.blocks.get(name).unwrap_or_else(|| panic!("nothing is said of {name}"));
         let mut shell = Command::new("sh");
+        // A block serves several specs or algorithms, and reads which one is meant.
+        shell.env("SPEC", name).env("ALGORITHM", name);
         let output = shell.args(["-e", "-c", block]).current_dir(self.folder.path()).output();
         let output = output.unwrap();
         let errors = String::from_utf8_lossy(&output.stderr);
