@@ -10,8 +10,8 @@ const INTRODUCTION: &str = "\
 # AWS operations
 
 [Clients of AWS](../applications/aws-settings.md) can call these operations. Their parameters are those of AWS's API reference, with
-[a few differences](../applications/aws-settings.md#what-is-different-from-aws). The [S3 gateway](../integrations/s3-gateway.md) has its own page.
-Some requests need a [second action](../security/policies.md#second-actions), for example to create a key with tags.";
+[a few differences](aws-differences.md). The [S3 gateway](../integrations/s3-gateway.md) has its own page.
+Some requests need a [second action](access-rules.md#second-actions), for example to create a key with tags.";
 
 pub(super) fn page() -> Vec<String> {
     let mut lines = vec![INTRODUCTION.to_owned(), section("KMS", &["operation", "needs"])];
