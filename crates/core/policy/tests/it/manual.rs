@@ -1,4 +1,4 @@
-//! The manual `docs/security/policies.md`: each policy decides about the requests below it as the page says.
+//! The manual `docs/security/policies.md`: each policy decides its requests in `manual_requests.md` as listed.
 
 use std::{collections::BTreeMap, fs, path::Path};
 
@@ -9,6 +9,8 @@ use strongroom_policy::{
 };
 
 use crate::common::Facts;
+
+const REQUESTS: &str = include_str!("manual_requests.md");
 
 fn page() -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/security/policies.md");
@@ -42,13 +44,15 @@ fn caller(arn: &str) -> PolicyCaller<'_> {
 #[test]
 fn each_policy_decides_as_the_page_says() {
     let page = page();
-    let names = names(&page);
+    let names = names(REQUESTS);
     let default = default_key_policy("aws", "111122223333");
     let default = PolicyDocument::parse(PolicyKind::Key, default.as_bytes()).unwrap();
     let mut requests = 0;
     for example in page.split("\n## ").filter(|part| part.contains("```json")) {
         let (before, rest) = example.split_once("\n\n```json\n").unwrap();
-        let (text, after) = rest.split_once("```").unwrap();
+        let (text, _) = rest.split_once("```").unwrap();
+        let title = example.lines().next();
+        let table = REQUESTS.split("\n## ").find(|section| section.lines().next() == title);
         let kind = match before.lines().last().unwrap() {
             "Identity-based policy:" => PolicyKind::Managed,
             "Key policy:" => PolicyKind::Key,
@@ -65,7 +69,7 @@ fn each_policy_decides_as_the_page_says() {
         } else {
             ApplicablePolicies { resource: Some(own), ..ApplicablePolicies::default() }
         };
-        for row in after.lines().filter_map(cells).skip(1) {
+        for row in table.unwrap_or_default().lines().filter_map(cells).skip(1) {
             let [who, action, resource, values, decision] = row[..] else { panic!("{row:?}") };
             let named = |name| names.get(name).copied().unwrap_or(name);
             let request = PolicyRequest {
@@ -79,6 +83,9 @@ fn each_policy_decides_as_the_page_says() {
             requests += 1;
         }
     }
+    // A renamed heading must not leave its requests out.
+    let is_request = |line: &&str| line.ends_with("| allowed |") || line.ends_with("| denied |");
+    assert_eq!(requests, REQUESTS.lines().filter(is_request).count());
     assert!(requests >= 30, "{requests}");
 }
 

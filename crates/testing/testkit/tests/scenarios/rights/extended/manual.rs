@@ -15,7 +15,10 @@ const KINDS: [[&str; 3]; 3] = [
 ];
 const ORDERS: &str = "1234abcd-12ab-34cd-56ef-1234567890ab";
 
-/// A row of the table below a policy.
+/// The requests for each policy, under the heading that it has in the manual.
+const REQUESTS: &str = include_str!("../../../../../../core/policy/tests/it/manual_requests.md");
+
+/// A row of a policy's table of requests.
 #[derive(Debug)]
 struct Example<'a> {
     document: &'a str,
@@ -42,9 +45,12 @@ fn examples(page: &str) -> Vec<Example<'_>> {
     let mut all = Vec::new();
     for part in page.split("\n## ").filter(|part| !part.contains("Trust policy:")) {
         let Some((before, rest)) = part.split_once("```json\n") else { continue };
-        let (document, after) = rest.split_once("```").unwrap();
+        let (document, _) = rest.split_once("```").unwrap();
+        let title = part.lines().next();
+        let table = REQUESTS.split("\n## ").find(|section| section.lines().next() == title);
+        let Some(table) = table else { continue };
         for row in
-            after.lines().filter(|line| line.starts_with("| alice ") || line.starts_with("| shop "))
+            table.lines().filter(|line| line.starts_with("| alice ") || line.starts_with("| shop "))
         {
             let cells: Vec<_> = row.split('|').map(|cell| cell.trim().trim_matches('`')).collect();
             let [_, caller, action, resource, values, decision, _] = cells[..] else {
