@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use strongroom_base::limits::ENVELOPE_CHUNKS_MAX;
 use strongroom_crypto::{ChunkKey, ChunkPosition, TAG_BYTES};
-use zeroize::Zeroizing;
+use zeroize::Zeroize as _;
 
 /// Size of the head before each chunk of an envelope, which holds the chunk's length and whether it
 /// is the last.
@@ -161,11 +161,19 @@ pub(super) fn encrypt(key: &ChunkKey, position: ChunkPosition, frame: &mut [u8])
 }
 
 /// The buffer for one chunk's head, text and tag. It is wiped on drop.
-pub(super) struct ChunkBuffer(Zeroizing<Vec<u8>>);
+pub(super) struct ChunkBuffer(Box<[u8]>);
+
+// `Zeroizing` would be compiled in the caller's crate, which may not be optimised for speed.
+impl Drop for ChunkBuffer {
+    #[inline(never)]
+    fn drop(&mut self) {
+        self.0.zeroize();
+    }
+}
 
 impl ChunkBuffer {
     pub(super) fn new(chunk_bytes: usize) -> Self {
-        Self(Zeroizing::new(vec![0; chunk_bytes + OVERHEAD_BYTES]))
+        Self(vec![0; chunk_bytes + OVERHEAD_BYTES].into_boxed_slice())
     }
 
     /// Returns the whole buffer.

@@ -11,7 +11,7 @@ use strongroom_crypto::ChunkKey;
 use tokio::{
     io::{AsyncRead, AsyncWrite, AsyncWriteExt as _},
     sync::mpsc,
-    task::{JoinHandle, spawn_blocking},
+    task::{JoinHandle, spawn_blocking, yield_now},
     try_join,
 };
 
@@ -90,7 +90,7 @@ pub(super) async fn encrypt(
         };
         Ok(plaintext_bytes)
     };
-    let (plaintext_bytes, chunks_bytes) = try_join!(read, writing_side.write(writer))?;
+    let (plaintext_bytes, chunks_bytes) = try_join!(biased; read, writing_side.write(writer))?;
     Ok(EncryptedByteCounts { plaintext_bytes, chunks_bytes })
 }
 
@@ -120,7 +120,7 @@ pub(super) async fn decrypt(
         }
         Ok(())
     };
-    let ((), text_bytes) = try_join!(read, writing_side.write(writer))?;
+    let ((), text_bytes) = try_join!(biased; read, writing_side.write(writer))?;
     Ok(text_bytes)
 }
 
@@ -197,6 +197,9 @@ impl PipelineReader {
             Ok((frame, range))
         });
         self.send_to_writer(PipelineItem::Chunk(outcome)).await;
+        // A reader that is always ready would fill all buffers at once. Their threads would then take
+        // the cores from this one, which has the most to do. So reading and writing take turns.
+        yield_now().await;
     }
 
     /// Queues an envelope's chunk, or an error, for the writing side.

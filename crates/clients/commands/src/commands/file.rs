@@ -14,6 +14,7 @@
 //! as fast as the disk.
 
 mod decrypt;
+mod direct;
 mod encrypt;
 mod format;
 mod inspect;

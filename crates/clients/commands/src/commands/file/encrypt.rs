@@ -24,8 +24,8 @@ use crate::{
     files::{self, FilePrivacy},
 };
 
-/// The chunk size of new envelopes. Each chunk is passed between threads to be read, encrypted and
-/// written, so fewer and larger chunks are faster.
+/// The chunk size of new envelopes. Each chunk is passed to another thread to be
+/// encrypted, so fewer and larger chunks are faster.
 pub(super) const CHUNK_BYTES: usize = 512 * 1024;
 
 #[derive(Args)]

@@ -15,6 +15,7 @@ use tokio::{
     signal::unix::{SignalKind, signal},
 };
 
+use super::direct::{DirectInput, DirectOutput};
 use crate::{
     bytes::InputArgs,
     connect::CommandSession,
@@ -82,9 +83,16 @@ impl FileOutputArgs {
             );
         }
         if self.is_stdout() {
-            return Ok((Box::new(tokio::io::stdout()), target));
+            let writer: OutputStream = match files::as_ordinary_file(io::stdout()) {
+                Some(file) => Box::new(DirectOutput::of_shell(file)),
+                None => Box::new(tokio::io::stdout()),
+            };
+            return Ok((writer, target));
         }
         let writer = target.writer().map_err(files::to_user_error)?;
+        if target.is_file() {
+            return Ok((Box::new(DirectOutput::of_new_file(writer, !self.no_sync)), target));
+        }
         Ok((Box::new(File::from_std(writer)), target))
     }
 
@@ -145,12 +153,20 @@ pub(super) async fn open_input(
         if io::stdin().is_terminal() {
             eprintln!("Type or paste the {input_name}, then press Ctrl-D on a line of its own.");
         }
-        return Ok((Box::new(tokio::io::stdin()), TransferProgress::new(output, activity, None)));
+        let reader: InputStream = match files::as_ordinary_file(io::stdin()) {
+            Some(file) => Box::new(DirectInput(file)),
+            None => Box::new(tokio::io::stdin()),
+        };
+        return Ok((reader, TransferProgress::new(output, activity, None)));
     };
     let file = File::open(path).await;
     let file = file.with_context(|| format!("can't read {}", path.display()))?;
     let metadata = file.metadata().await;
     // Pipes and devices have no known length.
     let bytes = metadata.ok().filter(|metadata| metadata.is_file()).map(|metadata| metadata.len());
-    Ok((Box::new(file), TransferProgress::new(output, activity, bytes)))
+    let reader: InputStream = match bytes {
+        Some(_) => Box::new(DirectInput(file.into_std().await)),
+        None => Box::new(file),
+    };
+    Ok((reader, TransferProgress::new(output, activity, bytes)))
 }
