@@ -51,14 +51,25 @@ pub(crate) fn cookie(headers: &HeaderMap, name: &str) -> Option<String> {
     pairs.find(|(key, _)| *key == name).map(|(_, value)| value.to_owned())
 }
 
+/// Returns the host and port that the browser requested. HTTP/2 has no `Host` header, and puts them
+/// into the URI.
+fn requested_host(parts: &Parts) -> Option<&str> {
+    let host_header = || parts.headers.get(header::HOST)?.to_str().ok();
+    parts.uri.authority().map(http::uri::Authority::as_str).or_else(host_header)
+}
+
+/// Returns `true` if a page has sent this request by itself, to stay current.
+pub(crate) fn is_background(headers: &HeaderMap) -> bool {
+    headers.contains_key(BACKGROUND_HEADER)
+}
+
 /// Returns `true` if the browser reports that another site sent this request.
-pub(crate) fn is_cross_site(headers: &HeaderMap) -> bool {
-    let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
+pub(crate) fn is_cross_site(parts: &Parts) -> bool {
+    let text = |name| parts.headers.get(name).and_then(|value| value.to_str().ok());
     match (text("sec-fetch-site"), text("origin")) {
         (Some(site), _) => site != "same-origin",
         (None, Some(origin)) => {
-            let host = text("host").unwrap_or_default();
-            origin.strip_prefix("https://") != Some(host)
+            requested_host(parts).is_none_or(|host| origin.strip_prefix("https://") != Some(host))
         }
         (None, None) => false,
     }
@@ -157,7 +168,7 @@ impl FromRequestParts<ConsoleState> for Visitor {
         if app.this_node().state != NodeState::Unsealed {
             return Err(Redirect::to(CEREMONY_PATH).into_response());
         }
-        let is_visit = !parts.headers.contains_key(BACKGROUND_HEADER);
+        let is_visit = !is_background(&parts.headers);
         let id = session_id(app, &parts.headers);
         let session = id.and_then(|id| app.sessions().find(&id, is_visit));
         let Some(session) = session else {
@@ -170,9 +181,7 @@ impl FromRequestParts<ConsoleState> for Visitor {
             return Err(Redirect::to(&format!("{SIGN_IN_PATH}?next={next}")).into_response());
         };
         let api = app.api(parts).with(Arc::clone(&session.credential));
-        let host_header = || parts.headers.get(http::header::HOST)?.to_str().ok();
-        let host = parts.uri.authority().map(http::uri::Authority::as_str).or_else(host_header);
-        let shows_buttons = is_visit || parts.uri.path() == "/console/";
+        let shows_buttons = is_visit || ["/console/", "/console/cluster"].contains(&parts.uri.path());
         let denied = if shows_buttons {
             api.futile_operations(GATED_OPERATIONS, "").await.denied
         } else {
@@ -183,7 +192,7 @@ impl FromRequestParts<ConsoleState> for Visitor {
             session,
             app: app.clone(),
             path: parts.uri.path().to_owned(),
-            host: host.map(str::to_owned),
+            host: requested_host(parts).map(str::to_owned),
             query: Form::from_query(&parts.uri),
             sent: Form::default(),
             denied,
@@ -206,7 +215,7 @@ impl FromRequest<ConsoleState> for PostedForm {
         let (mut parts, body) = request.into_parts();
         let visitor = Visitor::from_request_parts(&mut parts, app).await;
         let (is_from_other_site, path) =
-            (is_cross_site(&parts.headers), parts.uri.path().to_owned());
+            (is_cross_site(&parts), parts.uri.path().to_owned());
         // Without a valid CSRF token, only the browser's own `Sec-Fetch-Site` header proves that
         // this console sent the form.
         let is_same_origin =
@@ -238,15 +247,26 @@ impl FromRequest<ConsoleState> for PostedForm {
 mod tests {
     use super::*;
 
+    fn request(uri: &str, headers: &[(&str, &str)]) -> Parts {
+        let mut builder = http::Request::post(uri);
+        for (name, value) in headers {
+            builder = builder.header(*name, *value);
+        }
+        builder.body(()).unwrap().into_parts().0
+    }
+
+    #[test]
+    fn over_http_2_the_origin_is_compared_with_the_authority() {
+        let is_refused = |uri, origin| is_cross_site(&request(uri, &[("origin", origin)]));
+        let uri = "https://kms-1:7400/console/sign-in";
+        assert!(!is_refused(uri, "https://kms-1:7400"));
+        assert!(is_refused(uri, "https://kms-1:7401"));
+        assert!(is_refused("/console/sign-in", "https://") && is_refused("/", "null"));
+    }
+
     #[test]
     fn only_the_console_itself_is_not_foreign() {
-        let headers = |pairs: &[(&'static str, &str)]| {
-            let mut headers = HeaderMap::new();
-            for (name, value) in pairs {
-                headers.insert(*name, value.parse().unwrap());
-            }
-            headers
-        };
+        let headers = |pairs: &[(&str, &str)]| request("/console/sign-in", pairs);
         assert!(!is_cross_site(&headers(&[("sec-fetch-site", "same-origin")])));
         // Another port of the same host is another node, or anything else.
         for site in ["same-site", "cross-site", "none"] {

@@ -127,7 +127,7 @@ pub(crate) async fn init(
     let show_form_again = async |problem: String| {
         show(&app, &parts, problem).await.map_err(ConsoleError::into_response)
     };
-    if is_cross_site(&parts.headers) {
+    if is_cross_site(&parts) {
         return show_form_again(
             "Another site sent this form. Fill in the one on this page.".to_owned(),
         )
@@ -164,7 +164,7 @@ pub(crate) async fn init(
 /// Discards the shares that were submitted to this node so far.
 pub(crate) async fn reset(State(app): State<ConsoleState>, request: Request) -> PageResult {
     let (parts, _) = request.into_parts();
-    if is_cross_site(&parts.headers) {
+    if is_cross_site(&parts) {
         return Err(ConsoleError::refused("Another site sent this form."));
     }
     match app.api(&parts).send(ResetUnsealRequest {}).await {
@@ -307,7 +307,7 @@ struct SubmittedShareJson {
 /// without scripts.
 pub(crate) async fn share(State(app): State<ConsoleState>, request: Request) -> Response {
     let (parts, body) = request.into_parts();
-    let is_ours = origin(&app, &parts.headers).is_some() || !is_cross_site(&parts.headers);
+    let is_ours = origin(&app, &parts.headers).is_some() || !is_cross_site(&parts);
     let content = parts.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
     let is_form = content.is_some_and(|content| content.starts_with("application/x-www-form"));
     let read = axum::body::to_bytes(body, SHARE_BYTES_MAX).await;

@@ -77,7 +77,7 @@ pub(crate) async fn act(
     request: Request,
 ) -> Result<Response, Response> {
     let (parts, body) = request.into_parts();
-    let (api, is_from_other_site) = (app.api(&parts), is_cross_site(&parts.headers));
+    let (api, is_from_other_site) = (app.api(&parts), is_cross_site(&parts));
     let form = Form::from_request(Request::from_parts(parts, body), &app).await?;
     let mut page = EmergencyAccessPage::new(&app, &form);
     if is_from_other_site {

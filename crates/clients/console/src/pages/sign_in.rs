@@ -89,7 +89,7 @@ pub(crate) async fn sign_in(
 ) -> Result<Response, Response> {
     use axum::extract::FromRequest as _;
     let (parts, body) = request.into_parts();
-    let (api, is_from_other_site) = (app.api(&parts), is_cross_site(&parts.headers));
+    let (api, is_from_other_site) = (app.api(&parts), is_cross_site(&parts));
     let old_session_id = session_id(&app, &parts.headers);
     let form = Form::from_request(Request::from_parts(parts, body), &app).await?;
     let next = next_page(form.text("next")).to_owned();
