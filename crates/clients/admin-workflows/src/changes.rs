@@ -63,8 +63,16 @@ pub async fn describe<C: Calls>(calls: &C, change: &PendingChange) -> PendingCha
         described.title = format!("Step {number}{state}: {}", described.title);
         steps.push(described);
     }
-    let title = format!("Carry out a plan of {} steps", steps.len());
+    let title = title_of(calls, change).await;
     PendingChangeDescription { title, parts: Vec::new(), diff: Vec::new(), steps }
+}
+
+/// Returns the one line that says what a pending change does.
+pub(crate) async fn title_of<C: Calls>(calls: &C, change: &PendingChange) -> String {
+    match change.steps.len() {
+        0 => describe_one(calls, change).await.title,
+        count => format!("Carry out a plan of {count} steps"),
+    }
 }
 
 /// Describes a step that needs no approval itself. Its parts are the fields of its request.

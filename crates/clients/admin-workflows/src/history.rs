@@ -5,8 +5,10 @@ pub(crate) mod caution;
 mod entry;
 mod lost;
 pub(crate) mod plan;
+mod sentence;
 pub(crate) mod steps;
 mod successors;
+mod wording;
 
 use std::collections::BTreeSet;
 
@@ -15,7 +17,12 @@ use strongroom_operations::{ObjectKind, Operation, Reason};
 
 pub(crate) use self::entry::short_change_id;
 pub use self::entry::{ChangeHistoryEntry, PropertyChange};
-pub use self::{lost::LostChanges, plan::PlannedStep};
+pub use self::{
+    lost::LostChanges,
+    plan::PlannedStep,
+    sentence::{ObjectName, Sentence, SentencePart},
+    wording::{ChangeDetail, ChangeWording, DescribedChange},
+};
 use self::{plan::ReplayDirection, steps::RemediationStep, successors::StaleNames};
 use crate::{
     Calls,

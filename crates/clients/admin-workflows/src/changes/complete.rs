@@ -65,7 +65,7 @@ fn obstacle(change: &PendingChange, caller: &str) -> Option<String> {
     } else if change.requested_by != caller && !is_of_kmip_client(change) {
         Some(format!("only {} can complete this change", names::principal(&change.requested_by)))
     } else if change.approved_by.is_empty() {
-        Some("nobody has approved this change yet".to_owned())
+        Some("this change waits for another administrator's approval".to_owned())
     } else if !can_be_completed(change) {
         let advice = "send the same command or form again";
         Some(format!("the cluster does not keep all of this change: {advice}"))

@@ -8,6 +8,9 @@ use crate::{
     v1::*,
 };
 
+/// The value after a change that the cluster has only allowed, and somebody else makes.
+pub(super) const OUTCOME_UNKNOWN: &str = "(outcome unknown)";
+
 /// One change in a history of changes: who made it, when, and which properties it changed.
 #[derive(Clone, Serialize)]
 pub struct ChangeHistoryEntry {
@@ -19,6 +22,9 @@ pub struct ChangeHistoryEntry {
     pub operation: String,
     /// A user, a role with its session, a certificate, or the cluster.
     pub caller: String,
+    /// The id of the user or role that made the change. It can be empty.
+    #[serde(skip)]
+    pub principal_id: String,
     /// The user or `PROVIDER#SUBJECT` behind the call. It can be empty.
     pub person: String,
     /// The id of the token or access key that made the call. It can be empty.
@@ -35,6 +41,9 @@ pub struct ChangeHistoryEntry {
 pub struct PropertyChange {
     /// The object, such as `user/ann`.
     pub object: String,
+    /// The object's id, if it is a user or role that still exists.
+    #[serde(skip)]
+    pub principal_id: Option<String>,
     /// The property, such as `tag`.
     pub property: String,
     /// Which tag, grant or token changed, for a property that has several items.
@@ -45,6 +54,9 @@ pub struct PropertyChange {
     pub after: Option<String>,
     /// The current value.
     pub present: Option<String>,
+    /// Whether `before` or `after` only says that the value is unknown.
+    #[serde(skip)]
+    pub has_unknown_value: bool,
 }
 
 /// Returns the short id of a change: the last part of its attempt id. Nodes generate attempt ids,
@@ -84,6 +96,7 @@ impl From<&Change> for ChangeHistoryEntry {
             time_ms: change.time_ms,
             operation: change.operation.clone(),
             caller: change.caller.clone(),
+            principal_id: change.principal_id.clone(),
             person: change.person.clone(),
             credential: change.credential.clone(),
             differences: change.differences.iter().map(PropertyChange::from).collect(),
@@ -99,6 +112,7 @@ impl From<&Event> for ChangeHistoryEntry {
             time_ms: event.committed_ms,
             operation: event.operation.clone(),
             caller: caller(event),
+            principal_id: event.principal_id.clone(),
             person: String::new(),
             credential: crate::events::credential_ids(event).next().unwrap_or_default().to_owned(),
             differences: Vec::new(),
@@ -117,9 +131,12 @@ impl From<&Difference> for PropertyChange {
         let or = |value: &Option<String>, is_unknown: bool, text: &str| {
             if is_unknown { Some(text.to_owned()) } else { value.clone() }
         };
-        let later = if difference.present_unknown { "(outcome unknown)" } else { "(not recorded)" };
+        let later = if difference.present_unknown { OUTCOME_UNKNOWN } else { "(not recorded)" };
         Self {
             object: difference.object.clone(),
+            principal_id: Some(difference.principal_id.clone())
+                .filter(|id| !id.is_empty() && !difference.principal_deleted),
+            has_unknown_value: difference.before_unknown || difference.after_unknown,
             property: difference.property.clone(),
             item: difference.item.clone(),
             before: or(&difference.before, difference.before_unknown, "(not recorded)"),
@@ -136,7 +153,7 @@ impl PropertyChange {
         format!("{}, {} {}", self.object, self.property, self.item).trim_end().to_owned()
     }
 
-    fn is_policy_document(&self) -> bool {
+    pub(super) fn is_policy_document(&self) -> bool {
         self.before.iter().chain(&self.after).any(|text| text.contains("\"Statement\""))
     }
 

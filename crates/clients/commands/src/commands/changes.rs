@@ -6,7 +6,7 @@ mod undo;
 
 use anyhow::ensure;
 use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
-use strongroom_admin_workflows::history::{ChangeHistoryEntry, History, PropertyChange};
+use strongroom_admin_workflows::history::{ChangeHistoryEntry, ChangeWording, History, PropertyChange};
 use strongroom_client::proto::ListChangesRequest;
 
 use crate::{
@@ -104,7 +104,8 @@ pub(crate) async fn run(
     } else if args.commands {
         history.commands.iter().try_for_each(|line| output.print_text(line))?;
     } else {
-        print_changes(output, &history)?;
+        let wording = ChangeWording::look_up(&session, &history.changes);
+        print_changes(output, &history, &with_spinner(output, "reading names", wording).await)?;
         if !history.commands.is_empty() {
             output.print_text(format!(
                 "\nTo undo them (weigh each command after a # first):\n{}",
@@ -120,16 +121,20 @@ pub(crate) fn print_change_history_warnings(history: &History) {
     history.warnings.iter().for_each(|warning| eprintln!("warning: {}", printable(warning)));
 }
 
-/// Prints each change with its author and its properties.
-pub(crate) fn print_changes(output: Output, history: &History) -> anyhow::Result<()> {
+/// Prints each change in sentences.
+pub(crate) fn print_changes(output: Output, history: &History, wording: &ChangeWording) -> anyhow::Result<()> {
     if history.changes.is_empty() {
         return output.print_text("No change was found.");
     }
     for entry in &history.changes {
-        output.print_text(change_headline(entry))?;
-        print_property_changes(output, "    ", &entry.differences)?;
-        if !entry.missing.is_empty() {
-            output.print_text(format!("    {}", printable(&entry.missing)))?;
+        let described = wording.describe(entry);
+        let (time, headline) = (time_text(entry.time_ms), described.headline);
+        output.print_text(printable(&format!("{}  {time}  {headline}", entry.id)))?;
+        for detail in described.details {
+            output.print_text(printable(&format!("    {}", detail.text)))?;
+            for line in &detail.diff {
+                output.print_text(format!("      {}", printable(line)))?;
+            }
         }
     }
     Ok(())

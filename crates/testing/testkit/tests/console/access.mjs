@@ -257,7 +257,7 @@ export const giveAndRevoke = async ({ token, orders }) => {
   await page.getByText("Lock this user out").click();
   await click(page, "Lock out");
   await sees(page, "The user is locked out");
-  await page.locator("#changes").getByText("lock-out: (none) -> locked out").waitFor();
+  await page.locator("#changes").getByText("locked out the user").waitFor();
   await click(page, "Show the exposure");
   await page.getByText("No command is left to run.").waitFor();
   await visit(page, "/console/changes");

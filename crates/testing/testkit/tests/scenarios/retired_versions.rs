@@ -40,7 +40,7 @@ async fn a_retired_version_is_refused_everywhere_until_the_printed_command_undoe
     let new = user.encrypt(key, b"new", &[]).await.unwrap();
     let said = site.shell().expect_output(&retire, 0, "Version 1 was last used at");
     site.shell().expect_output(&format!("key rotations {key}"), 0, "RETIRED");
-    site.shell().expect_output("changes --since 1h", 0, "versions retired before");
+    site.shell().expect_output("changes --since 1h", 0, "retired the versions of the key");
 
     for node in site.cluster.nodes() {
         let user = node.caller().with_token(&site.user);

@@ -5,6 +5,7 @@ use std::{ffi::OsString, time::Instant};
 
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
+use strongroom_admin_workflows::history::ChangeWording;
 use strongroom_client::{
     Client,
     proto::{AuditPoint, DrillResult, GetBackupScheduleRequest},
@@ -160,7 +161,7 @@ async fn run_restore_drill(
         } else {
             format!("\nChanges of branch {branch}:")
         })?;
-        changes::print_changes(output, &lost.history)?;
+        changes::print_changes(output, &lost.history, &ChangeWording::of(&lost.history.changes))?;
         if !lost.history.steps.is_empty() {
             eprintln!(
                 "After a restore, `strongroom key restore --missing --branch {branch}` offers to repeat each of them."

@@ -18,7 +18,9 @@ async fn the_commands_undo_one_person_spare_a_colleague_and_keep_text_as_text() 
     site.run_as(&ann, &format!("key tag set {key} env=test\nkey update-description {key} new"));
     site.run(&format!("key tag set {key} team=shop\ncluster rotate-barrier"));
 
-    site.shell().expect_output("changes --since 1h --by ann", 0, "tag env: prod -> test");
+    let said = site.shell().expect_output("changes --since 1h --by ann", 0, "ann did TagResource");
+    assert!(said.contains("changed the tag env of the key "), "{said}");
+    assert!(said.contains(r#" from "prod" to "test""#), "{said}");
     let own = site.json(&format!("changes --since 1h --of key/{key}"));
     assert_eq!(column(&own["changes"], "caller"), "root root root ann ann root");
     site.shell().expect_output("changes --since 1h --by anne", 1, "confirm that anne exists");
@@ -74,7 +76,7 @@ async fn events_stand_in_for_the_time_before_an_upgrade() {
     assert!(site.is_locked_out(&site.caller(&token)).await);
     let said = site.shell().expect_output("changes --since 2020-01-01", 3, "does not reach back");
     assert!(
-        said.contains("CreateToken") && said.contains("lock-out: (none) -> locked out"),
+        said.contains("CreateToken") && said.contains("locked out the user early"),
         "{said}"
     );
     site.cluster.finish().await.unwrap();
