@@ -313,6 +313,7 @@ fn build_router(app: ConsoleState) -> Router {
         .route("/console/access/policies", get(policies::list))
         .route("/console/access/policies/edit", get(policies::edit).post(policies::save))
         .route("/console/approvals", get(approvals::page).post(approvals::decide))
+        .route("/console/approvals/{id}", get(approvals::single))
         .route("/console/checklist", get(checklist::page))
         .route("/console/cluster", get(cluster::page).post(cluster::act))
         .fallback(pages::not_found)

@@ -44,6 +44,8 @@ use crate::{
 
 /// The operations whose buttons and links are hidden from visitors who may not do them.
 pub(crate) const GATED_OPERATIONS: &[Operation] = &[
+    Operation::AcceptMigration,
+    Operation::AcceptTime,
     Operation::AddUserToGroup,
     Operation::ApproveChange,
     Operation::AttachPolicy,
@@ -68,6 +70,7 @@ pub(crate) const GATED_OPERATIONS: &[Operation] = &[
     Operation::ListChanges,
     Operation::ListEpochs,
     Operation::ListEvents,
+    Operation::ListHeldChanges,
     Operation::ListKeyUsers,
     Operation::ListKmipObjects,
     Operation::ListMembers,

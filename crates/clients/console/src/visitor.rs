@@ -181,7 +181,8 @@ impl FromRequestParts<ConsoleState> for Visitor {
             return Err(Redirect::to(&format!("{SIGN_IN_PATH}?next={next}")).into_response());
         };
         let api = app.api(parts).with(Arc::clone(&session.credential));
-        let shows_buttons = is_visit || ["/console/", "/console/cluster"].contains(&parts.uri.path());
+        let shows_buttons =
+            is_visit || ["/console/", "/console/cluster"].contains(&parts.uri.path());
         let denied = if shows_buttons {
             api.futile_operations(GATED_OPERATIONS, "").await.denied
         } else {
@@ -214,8 +215,7 @@ impl FromRequest<ConsoleState> for PostedForm {
     async fn from_request(request: Request, app: &ConsoleState) -> Result<Self, Response> {
         let (mut parts, body) = request.into_parts();
         let visitor = Visitor::from_request_parts(&mut parts, app).await;
-        let (is_from_other_site, path) =
-            (is_cross_site(&parts), parts.uri.path().to_owned());
+        let (is_from_other_site, path) = (is_cross_site(&parts), parts.uri.path().to_owned());
         // Without a valid CSRF token, only the browser's own `Sec-Fetch-Site` header proves that
         // this console sent the form.
         let is_same_origin =

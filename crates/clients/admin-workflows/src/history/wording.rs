@@ -13,7 +13,9 @@ use futures::future::join_all;
 use strongroom_base::KeyId;
 use strongroom_operations::{JournalProperty, ObjectKind, Operation};
 
-use super::{ChangeHistoryEntry, PropertyChange, entry::OUTCOME_UNKNOWN, read_journal, sentence::Sentence};
+use super::{
+    ChangeHistoryEntry, PropertyChange, entry::OUTCOME_UNKNOWN, read_journal, sentence::Sentence,
+};
 use crate::{
     Calls, changes,
     names::{self, Aliases, CONCURRENT_CALLS_MAX},
@@ -160,7 +162,9 @@ impl ChangeWording {
         let mut details = Vec::<ChangeDetail>::new();
         // A new request also clears away those that have expired, which is nobody's decision.
         let headline = if let Some(request) = find(is_request) {
-            details.push(self.fate(request, "it takes effect once it is approved and completed").into());
+            details.push(
+                self.fate(request, "it takes effect once it is approved and completed").into(),
+            );
             Sentence::new("{} asked for {}", [who, operation])
         } else if let Some(approval) = find(is_approval) {
             details.push(self.fate(approval, "it takes effect once it is completed").into());
@@ -192,9 +196,10 @@ impl ChangeWording {
     /// Names the request that a change of an approval is about.
     fn request(&self, change: &PropertyChange) -> Sentence {
         match self.requests.get(&change.object) {
-            Some(ApprovalRequest { operation, author }) => {
-                Sentence::new("the request of {} for {}", [author.clone(), operation_name(operation)])
-            }
+            Some(ApprovalRequest { operation, author }) => Sentence::new(
+                "the request of {} for {}",
+                [author.clone(), operation_name(operation)],
+            ),
             None => {
                 let id = change.object.trim_start_matches("approval/");
                 Sentence::new("the request {}", [Sentence::value(id)])

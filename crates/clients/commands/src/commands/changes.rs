@@ -6,7 +6,9 @@ mod undo;
 
 use anyhow::ensure;
 use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
-use strongroom_admin_workflows::history::{ChangeHistoryEntry, ChangeWording, History, PropertyChange};
+use strongroom_admin_workflows::history::{
+    ChangeHistoryEntry, ChangeWording, History, PropertyChange,
+};
 use strongroom_client::proto::ListChangesRequest;
 
 use crate::{
@@ -122,7 +124,11 @@ pub(crate) fn print_change_history_warnings(history: &History) {
 }
 
 /// Prints each change in sentences.
-pub(crate) fn print_changes(output: Output, history: &History, wording: &ChangeWording) -> anyhow::Result<()> {
+pub(crate) fn print_changes(
+    output: Output,
+    history: &History,
+    wording: &ChangeWording,
+) -> anyhow::Result<()> {
     if history.changes.is_empty() {
         return output.print_text("No change was found.");
     }

@@ -91,7 +91,9 @@ impl ListingRow for PendingChange {
     }
 
     fn search_text(&self) -> String {
-        let values: Vec<_> = self.parts.iter().map(|part| part.value.as_str()).collect();
+        let parts = self.parts.iter().chain(self.steps.iter().flat_map(|step| &step.parts));
+        let operations = self.steps.iter().map(|step| step.operation.as_str());
+        let values: Vec<_> = parts.map(|part| part.value.as_str()).chain(operations).collect();
         format!("{} {} {}", self.operation, self.requested_by, values.join(" "))
     }
 }

@@ -1,7 +1,10 @@
 //! The page of pending changes, which need a second person's approval.
 
 use askama::Template;
-use axum::response::{IntoResponse as _, Redirect};
+use axum::{
+    extract::Path,
+    response::{IntoResponse as _, Redirect},
+};
 use strongroom_admin_workflows::{
     changes::{self, CompletedChange, PendingChangeDescription},
     names,
@@ -32,11 +35,23 @@ struct ApprovalsPage {
     own: String,
     /// The search and pagination state of the list of pending changes.
     list: Listing<PendingChange>,
+    /// The id of the one change that the page is about, or `None` if it lists all.
+    only: Option<String>,
 }
 
 /// Shows the list of pending changes.
 pub(crate) async fn page(visitor: Visitor) -> PageResult {
-    let pending = visitor.api.send(ListPendingChangesRequest {}).await?;
+    show(visitor, None).await
+}
+
+/// Shows one pending change, at the address that its author can send to an approver.
+pub(crate) async fn single(visitor: Visitor, Path(id): Path<String>) -> PageResult {
+    show(visitor, Some(id.to_lowercase())).await
+}
+
+async fn show(visitor: Visitor, only: Option<String>) -> PageResult {
+    let mut pending = visitor.api.send(ListPendingChangesRequest {}).await?;
+    pending.changes.retain(|change| only.as_ref().is_none_or(|id| *id == change.change_id));
     let mut changes = Vec::new();
     let list = Listing::of("changes", &visitor.query, pending.changes);
     for change in list.rows() {
@@ -44,7 +59,7 @@ pub(crate) async fn page(visitor: Visitor) -> PageResult {
         changes.push((change.clone(), described));
     }
     let (frame, own) = (PageFrame::of(&visitor), visitor.session.who.arn.clone());
-    Ok(html(&ApprovalsPage { frame, required: pending.required, changes, own, list })?)
+    Ok(html(&ApprovalsPage { frame, required: pending.required, changes, own, list, only })?)
 }
 
 /// Approves, completes or rejects a pending change.

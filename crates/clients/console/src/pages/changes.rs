@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use askama::Template;
 use http::Uri;
-use strongroom_admin_workflows::history::{self, ChangeHistoryEntry, ChangeWording, DescribedChange, History};
+use strongroom_admin_workflows::history::{
+    self, ChangeHistoryEntry, ChangeWording, DescribedChange, History,
+};
 use strongroom_operations::Operation;
 use strongroom_wire::v1::ListChangesRequest;
 use tokio::time::timeout;
@@ -55,7 +57,8 @@ impl ChangeRow {
     /// Puts entries into words, and reverses their order, which must be the oldest first. If the
     /// names take too long to look up, it uses those that the entries have.
     async fn all(visitor: &Visitor, entries: &[ChangeHistoryEntry]) -> Vec<Self> {
-        let looked_up = timeout(NAMES_TIME_MAX, ChangeWording::look_up(&visitor.api, entries)).await;
+        let looked_up =
+            timeout(NAMES_TIME_MAX, ChangeWording::look_up(&visitor.api, entries)).await;
         let wording = looked_up.unwrap_or_else(|_| ChangeWording::of(entries));
         entries.iter().rev().map(|entry| Self(wording.describe(entry))).collect()
     }

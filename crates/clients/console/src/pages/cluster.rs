@@ -1,17 +1,21 @@
 //! The cluster page: members, backups, certificates and settings.
 
+pub(crate) mod decisions;
+
 use askama::Template;
 use axum::response::{IntoResponse as _, Redirect};
+use http::HeaderMap;
 use strongroom_operations::Operation;
 use strongroom_wire::v1::*;
 
+use self::decisions::OpenDecisions;
 use crate::{
     api::ConsoleApiClient,
     form::Form,
     pages::{PageFrame, html, trouble},
     problem::{ConsoleError, PageResult},
     text,
-    visitor::{PostedForm, Visitor},
+    visitor::{PostedForm, Visitor, is_background},
 };
 
 /// The console page with the cluster's members, backups, certificates and settings.
@@ -24,6 +28,8 @@ struct ClusterPage {
     members: ListMembersResponse,
     /// The status of the node that serves the page.
     status: NodeStatusResponse,
+    /// What waits for an administrator's decision.
+    decisions: OpenDecisions,
     /// The backup schedule and the existing backups, or `None` if they can't be read.
     backups: Option<GetBackupScheduleResponse>,
     /// The cluster's certificate authority, or `None` if it can't be read.
@@ -79,46 +85,50 @@ async fn fetch_if_allowed<M: strongroom_wire::Rpc>(
 }
 
 /// Shows the cluster page, with the sections that the visitor may see.
-pub(crate) async fn page(visitor: Visitor) -> PageResult {
+pub(crate) async fn page(visitor: Visitor, headers: HeaderMap) -> PageResult {
     let api = &visitor.api;
     let Some(members) = trouble::unless_down(api.send(ListMembersRequest {})).await else {
         return Ok(trouble::redirect());
     };
     let frame = PageFrame::of(&visitor);
+    // A refresh uses only the members, and must not list the backups every few seconds.
+    let is_visit = !is_background(&headers);
+    let shows = |operation| is_visit && frame.may(operation);
+    let (members, status) = (members?, api.send(NodeStatusRequest {}).await?);
     let page = ClusterPage {
-        members: members?,
-        status: api.send(NodeStatusRequest {}).await?,
+        members,
+        decisions: match is_visit {
+            true => OpenDecisions::read(&visitor, &status).await,
+            false => OpenDecisions::default(),
+        },
+        status,
         backups: fetch_if_allowed(
             api,
-            frame.may(Operation::GetBackupSchedule),
+            shows(Operation::GetBackupSchedule),
             GetBackupScheduleRequest { list_backups: true, drill: None },
         )
         .await,
         authority: fetch_if_allowed(
             api,
-            frame.may(Operation::GetCertificateAuthority),
+            shows(Operation::GetCertificateAuthority),
             GetCertificateAuthorityRequest {},
         )
         .await,
-        epochs: fetch_if_allowed(api, frame.may(Operation::ListEpochs), ListEpochsRequest {}).await,
+        epochs: fetch_if_allowed(api, shows(Operation::ListEpochs), ListEpochsRequest {}).await,
         approvals: fetch_if_allowed(
             api,
-            frame.may(Operation::ListPendingChanges),
+            shows(Operation::ListPendingChanges),
             ListPendingChangesRequest {},
         )
         .await,
         audit: fetch_if_allowed(
             api,
-            frame.may(Operation::GetAuditSettings),
+            shows(Operation::GetAuditSettings),
             GetAuditSettingsRequest {},
         )
         .await,
-        feeds: fetch_if_allowed(
-            api,
-            frame.may(Operation::ListAuditFeeds),
-            ListAuditFeedsRequest {},
-        )
-        .await,
+        feeds: fetch_if_allowed(api, shows(Operation::ListAuditFeeds), ListAuditFeedsRequest {})
+            .await,
         frame,
     };
     Ok(html(&page)?)
@@ -160,6 +170,8 @@ fn intent(form: &Form) -> String {
         "remove-schedule" => "remove the backup schedule".to_owned(),
         "set-rule" => "change the second-person rule".to_owned(),
         "rotate-barrier" => "rotate the keys that encrypt the cluster's state".to_owned(),
+        "accept-time" => "accept the leap of the clocks".to_owned(),
+        "accept-migration" => "accept all that the upgrade holds back".to_owned(),
         "hand-over" => "make another node the leader".to_owned(),
         "remove-member" => format!("remove node {} from the cluster", form.trimmed("node_id")),
         _ => "change the cluster".to_owned(),
@@ -212,6 +224,8 @@ pub(crate) async fn act(PostedForm { visitor, form }: PostedForm) -> PageResult 
             let text = "What is written from now on is encrypted under new keys.";
             visitor.report(result, text);
         }
+        "accept-time" => decisions::accept_time(&visitor, &form).await,
+        "accept-migration" => decisions::accept_migration(&visitor, &form).await,
         "hand-over" => {
             let result = api.send(TransferLeaderRequest { node_id: 0 }).await;
             visitor.report(result, "Another node is the leader.");

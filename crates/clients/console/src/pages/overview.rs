@@ -182,7 +182,9 @@ pub(crate) async fn page(visitor: Visitor) -> PageResult {
         open_recovery: checklist::open_recovery(&visitor, &diagnosis).await,
     };
     let mut needs = facts.requests_for_people();
-    if !visitor.app.is_development() {
+    if visitor.app.is_development() {
+        needs.extend(facts.open_decisions());
+    } else {
         needs.splice(..0, facts.cluster_problems());
     }
     needs.sort_by_key(|need| !need.is_urgent);

@@ -50,33 +50,78 @@ impl ChangeWording {
             (P::Exists, Some("member"), None) => Sentence::new("removed {}", [object]),
             (P::Exists, None, Some(kind)) => Sentence::new("created {}: {}", [object, value(kind)]),
             (P::Exists, Some(_), None) => Sentence::new("deleted {}", [object]),
-            (P::AliasTarget, None, Some(key)) => Sentence::new("gave {} to {}", [object, self.key(key)]),
-            (P::AliasTarget, Some(key), None) => Sentence::new("removed {} from {}", [object, self.key(key)]),
-            (P::AliasTarget, Some(old), Some(new)) => Sentence::new("moved {} from {} to {}", [object, self.key(old), self.key(new)]),
-            (P::AttachedPolicy, None, _) => Sentence::new("attached the policy {} to {}", [policy, object]),
-            (P::AttachedPolicy, _, None) => Sentence::new("detached the policy {} from {}", [policy, object]),
+            (P::AliasTarget, None, Some(key)) => {
+                Sentence::new("gave {} to {}", [object, self.key(key)])
+            }
+            (P::AliasTarget, Some(key), None) => {
+                Sentence::new("removed {} from {}", [object, self.key(key)])
+            }
+            (P::AliasTarget, Some(old), Some(new)) => {
+                Sentence::new("moved {} from {} to {}", [object, self.key(old), self.key(new)])
+            }
+            (P::AttachedPolicy, None, _) => {
+                Sentence::new("attached the policy {} to {}", [policy, object])
+            }
+            (P::AttachedPolicy, _, None) => {
+                Sentence::new("detached the policy {} from {}", [policy, object])
+            }
             (P::Membership, None, _) => Sentence::new("added {} to the group {}", [object, group]),
-            (P::Membership, _, None) => Sentence::new("removed {} from the group {}", [object, group]),
-            (P::FixedRole, _, Some(_)) => Sentence::new("gave {} the fixed role {}", [object, value(item)]),
-            (P::FixedRole, _, None) => Sentence::new("took the fixed role {} from {}", [value(item), object]),
-            (P::Grant, None, Some(grant)) => Sentence::new("granted {}", [grant_words(item, grant, object)?]),
-            (P::Grant, Some(grant), None) => Sentence::new("ended the grant that gave {}", [grant_words(item, grant, object)?]),
-            (P::Token | P::AccessKey, None, Some(state)) => Sentence::new("created the {} for {}: {}", [property_name(change), object, value(state)]),
-            (P::KeyVersion, None, Some("present")) => Sentence::new("added the key material {} to {}", [value(item), object]),
+            (P::Membership, _, None) => {
+                Sentence::new("removed {} from the group {}", [object, group])
+            }
+            (P::FixedRole, _, Some(_)) => {
+                Sentence::new("gave {} the fixed role {}", [object, value(item)])
+            }
+            (P::FixedRole, _, None) => {
+                Sentence::new("took the fixed role {} from {}", [value(item), object])
+            }
+            (P::Grant, None, Some(grant)) => {
+                Sentence::new("granted {}", [grant_words(item, grant, object)?])
+            }
+            (P::Grant, Some(grant), None) => {
+                Sentence::new("ended the grant that gave {}", [grant_words(item, grant, object)?])
+            }
+            (P::Token | P::AccessKey, None, Some(state)) => Sentence::new(
+                "created the {} for {}: {}",
+                [property_name(change), object, value(state)],
+            ),
+            (P::KeyVersion, None, Some("present")) => {
+                Sentence::new("added the key material {} to {}", [value(item), object])
+            }
             (P::LockOut, None, _) => Sentence::new("locked out {}", [object]),
             (P::LockOut, _, None) => Sentence::new("lifted the lock-out of {}", [object]),
-            (P::Revocations, _, Some(_)) => Sentence::new("revoked {} of {}", [value(item), object]),
+            (P::Revocations, _, Some(_)) => {
+                Sentence::new("revoked {} of {}", [value(item), object])
+            }
             (P::Revoked, None, _) => Sentence::new("revoked {}", [object]),
             (P::Revoked, _, None) => Sentence::new("reinstated {}", [object]),
-            (P::Restoration, _, Some(source)) => Sentence::new("restored {} from {}", [object, value(source)]),
-            (P::RetiredVersions, None, Some(first)) => Sentence::new("retired the versions of {} before version {}", [object, value(first)]),
-            (P::RetiredVersions, Some(old), Some(new)) => Sentence::new("changed the oldest usable version of {} from {} to {}", [object, value(old), value(new)]),
-            (P::RetiredVersions, Some(first), None) => Sentence::new("brought back the versions of {} before version {}", [object, value(first)]),
-            (P::ApprovalRule, None, Some(hours)) => Sentence::new("required a second person's approval, within {} hours", [value(hours)]),
+            (P::Restoration, _, Some(source)) => {
+                Sentence::new("restored {} from {}", [object, value(source)])
+            }
+            (P::RetiredVersions, None, Some(first)) => Sentence::new(
+                "retired the versions of {} before version {}",
+                [object, value(first)],
+            ),
+            (P::RetiredVersions, Some(old), Some(new)) => Sentence::new(
+                "changed the oldest usable version of {} from {} to {}",
+                [object, value(old), value(new)],
+            ),
+            (P::RetiredVersions, Some(first), None) => Sentence::new(
+                "brought back the versions of {} before version {}",
+                [object, value(first)],
+            ),
+            (P::ApprovalRule, None, Some(hours)) => Sentence::new(
+                "required a second person's approval, within {} hours",
+                [value(hours)],
+            ),
             (P::ApprovalRule, _, None) => Sentence::new("stopped requiring a second person", []),
             (P::SealedAll, _, Some(_)) => Sentence::new("sealed all nodes", []),
-            (P::HeldByMigration, _, None) => Sentence::new("accepted what was held back by the migration", []),
-            (P::HeldByMigration, None, _) => Sentence::new("left a list of what is held back by the migration", []),
+            (P::HeldByMigration, _, None) => {
+                Sentence::new("accepted what was held back by the migration", [])
+            }
+            (P::HeldByMigration, None, _) => {
+                Sentence::new("left a list of what is held back by the migration", [])
+            }
             _ => return None,
         })
     }
@@ -97,9 +142,10 @@ impl ChangeWording {
                 Sentence::new("changed {} from {} to {}", [subject, quoted(old), quoted(new)])
             }
             (None, Some(new)) => Sentence::new("set {} to {}", [subject, quoted(new)]),
-            (old, None) => {
-                Sentence::new("removed {}, which was {}", [subject, quoted(old.unwrap_or_default())])
-            }
+            (old, None) => Sentence::new(
+                "removed {}, which was {}",
+                [subject, quoted(old.unwrap_or_default())],
+            ),
         }
     }
 }

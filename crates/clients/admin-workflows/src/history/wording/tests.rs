@@ -28,7 +28,9 @@ fn lines(entries: &[ChangeHistoryEntry]) -> Vec<String> {
     let wording = ChangeWording::of(entries);
     let line = |entry| {
         let DescribedChange { headline, details, .. } = wording.describe(entry);
-        details.iter().fold(headline.to_string(), |line, detail| format!("{line} | {}", detail.text))
+        details
+            .iter()
+            .fold(headline.to_string(), |line, detail| format!("{line} | {}", detail.text))
     };
     entries.iter().map(line).collect()
 }
@@ -102,9 +104,8 @@ fn every_property_has_a_sentence_whatever_its_values() {
 
 #[test]
 fn a_grant_shows_all_its_options() {
-    let grant = format!(
-        r#"{{"context-equals":["a=b"],"operation":["Encrypt","Decrypt"],"user":"{EVE}"}}"#
-    );
+    let grant =
+        format!(r#"{{"context-equals":["a=b"],"operation":["Encrypt","Decrypt"],"user":"{EVE}"}}"#);
     let object = format!("key/{KEY}");
     assert_eq!(
         lines(&[entry("ann", "CreateGrant", &[[&object, "grant", "7", "-", &grant, &grant]])]),

@@ -9,7 +9,7 @@ use strongroom_wire::v1::{
     PendingChange, Risk, Warning,
 };
 
-use crate::text;
+use crate::{pages::cluster::decisions, text};
 
 /// The checks of `doctor` whose findings the list already shows in its own words, with links.
 const CHECKS_SHOWN_ELSEWHERE: [&str; 4] = ["seal", "members", "backups", "new keys"];
@@ -66,16 +66,7 @@ impl ClusterFacts<'_> {
         items.extend(self.backup_problem());
         let has_failures =
             self.backups.and_then(|it| it.backups.as_ref()).is_some_and(|it| it.failures > 0);
-        let mut warnings = BTreeMap::<&str, Vec<&str>>::new();
-        for member in self.members {
-            let is_new = |it: &&Warning| !(has_failures && it.kind == BACKUP_FAILING);
-            for warning in member.warnings.iter().filter(is_new) {
-                warnings.entry(&warning.message).or_default().push(&member.name);
-            }
-        }
-        items.extend(warnings.into_iter().map(|(message, names)| {
-            AttentionItem::urgent(CLUSTER_PAGE, format!("{}: {message}.", names.join(", ")))
-        }));
+        items.extend(self.warnings(|warning| !(has_failures && warning.kind == BACKUP_FAILING)));
         if !self.unentered_shares.is_empty() {
             let names = Vec::from_iter(self.unentered_shares.iter().map(ToString::to_string));
             let text = format!("Nobody has ever entered these shares: {}.", names.join(", "));
@@ -83,6 +74,27 @@ impl ClusterFacts<'_> {
         }
         items.extend(self.findings());
         items
+    }
+
+    /// Returns the warnings that also matter on a development server, because they block calls.
+    pub(super) fn open_decisions(&self) -> Vec<AttentionItem> {
+        self.warnings(|warning| {
+            [decisions::CLOCK_LEAP, decisions::MIGRATION].contains(&warning.kind.as_str())
+        })
+    }
+
+    /// Returns one line for each wanted warning, with the nodes that have it.
+    fn warnings(&self, is_wanted: impl Fn(&Warning) -> bool) -> Vec<AttentionItem> {
+        let mut warnings = BTreeMap::<&str, Vec<&str>>::new();
+        for member in self.members {
+            for warning in member.warnings.iter().filter(|warning| is_wanted(warning)) {
+                warnings.entry(&warning.message).or_default().push(&member.name);
+            }
+        }
+        let item = |(message, names): (&str, Vec<&str>)| {
+            AttentionItem::urgent(CLUSTER_PAGE, format!("{}: {message}.", names.join(", ")))
+        };
+        warnings.into_iter().map(item).collect()
     }
 
     fn node_problems(&self) -> Vec<AttentionItem> {

@@ -90,8 +90,8 @@ pub(crate) async fn choose(
     parts: Parts,
     form: Form,
 ) -> PageResult {
-    let id = cookie(&parts.headers, &role_choice_cookie_name(&app))
-        .filter(|_| !is_cross_site(&parts));
+    let id =
+        cookie(&parts.headers, &role_choice_cookie_name(&app)).filter(|_| !is_cross_site(&parts));
     let token = token(id.and_then(|id| app.role_choice_tokens().take(&id)))?;
     sign_in_with_role(
         &app,

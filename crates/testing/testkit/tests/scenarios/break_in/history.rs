@@ -75,9 +75,6 @@ async fn events_stand_in_for_the_time_before_an_upgrade() {
     site.run(&format!("lock-out {token}"));
     assert!(site.is_locked_out(&site.caller(&token)).await);
     let said = site.shell().expect_output("changes --since 2020-01-01", 3, "does not reach back");
-    assert!(
-        said.contains("CreateToken") && said.contains("locked out the user early"),
-        "{said}"
-    );
+    assert!(said.contains("CreateToken") && said.contains("locked out the user early"), "{said}");
     site.cluster.finish().await.unwrap();
 }

@@ -161,7 +161,11 @@ async fn what_others_did_by_an_undone_change_keeps_it_open_and_no_command_lifts_
         0,
         "CreateGroup by role/reader/limited",
     );
-    site.shell().expect_output("changes --since 1h --by role/reader/limited", 0, "the group gained");
+    site.shell().expect_output(
+        "changes --since 1h --by role/reader/limited",
+        0,
+        "the group gained",
+    );
     site.respond("--user arn:aws:iam::000000000000:role/reader");
     assert!(site.is_locked_out(&site.caller(session)).await);
     site.shell().expect_output("lock-out role/reader/limited", 0, "pal is locked out");
