@@ -168,9 +168,10 @@ impl MembershipReconciler {
             candidates: &candidates,
         };
         match next_membership_action(&view) {
-            MembershipAction::Nothing => {
-                self.dead_member_remover.remove_if_due(core, status, desired).await
-            }
+            MembershipAction::Nothing => match core.cluster.raft.step_to_confirm_removals() {
+                Some(step) if !status.membership_changing => self.apply_step(core, step).await,
+                _ => self.dead_member_remover.remove_if_due(core, status, desired).await,
+            },
             MembershipAction::Wait(why) => self.report_obstacle(core, why),
             MembershipAction::HandOver(to) => {
                 let _is_logged =

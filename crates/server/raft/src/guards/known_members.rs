@@ -78,6 +78,14 @@ impl KnownMembers {
             && self.signed_lists.can_verify()
     }
 
+    /// Returns the nodes that were removed before they joined, by a decision up to the log index
+    /// `applied`, and that [`Self::excludes`] still lets in because the membership is older.
+    pub(crate) fn removed_before_joining(&self, applied: u64) -> BTreeSet<NodeId> {
+        let LogMembership { nodes, index } = &*self.log_membership.read();
+        let Some(list) = self.signed_lists.newest() else { return BTreeSet::new() };
+        list.removed_during(index + 1..=applied).filter(|node| !nodes.contains_key(node)).collect()
+    }
+
     /// Returns whether the newest signed list names `node` as a former member.
     pub(crate) fn has_left(&self, node: NodeId) -> bool {
         self.signed_lists.newest().is_some_and(|list| list.has_left(node))

@@ -8,6 +8,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    ops::RangeBounds,
     sync::Arc,
     time::Duration,
 };
@@ -85,6 +86,16 @@ impl MemberList {
     /// Whether the node has been removed from the cluster, or is being removed.
     pub(crate) fn has_left(&self, node: NodeId) -> bool {
         self.former.contains_key(&node.value())
+    }
+
+    /// Returns the nodes whose removal was decided at one of these log indexes.
+    pub(crate) fn removed_during(
+        &self,
+        indexes: impl RangeBounds<u64>,
+    ) -> impl Iterator<Item = NodeId> {
+        let former =
+            self.former.iter().filter(move |(_, decided_at)| indexes.contains(*decided_at));
+        former.filter_map(|(id, _)| node_id(*id))
     }
 
     /// Returns whether `node` may still be a member, as seen from the membership at `index`,

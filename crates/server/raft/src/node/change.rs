@@ -61,6 +61,17 @@ impl MembershipStep {
 }
 
 impl RaftNode {
+    /// Returns the step that makes all members refuse the nodes which were removed before they
+    /// joined, if one is needed.
+    ///
+    /// A member lets a removed node in until it has a membership that is newer than the decision,
+    /// because it may simply lag. This step changes no member, but writes such a membership.
+    #[must_use]
+    pub fn step_to_confirm_removals(&self) -> Option<MembershipStep> {
+        let nodes = self.0.peer_pool.known_members().removed_before_joining(self.applied().0);
+        (!nodes.is_empty()).then_some(MembershipStep::RemoveLearners(nodes))
+    }
+
     /// Carries out one step of a membership change, and returns once it is committed. There is no
     /// time limit. A caller that stops waiting leaves a change of voters half done, until
     /// [`MembershipStep::Complete`].

@@ -116,6 +116,11 @@ impl PeerPool {
         &self.0.links
     }
 
+    /// Returns this node's view of who is a member.
+    pub(crate) fn known_members(&self) -> &KnownMembers {
+        &self.0.members
+    }
+
     /// Adopts the committed and the newest membership, and drops the addresses and connections of
     /// nodes that are in neither.
     pub(crate) fn update_membership(&self, committed: &Membership, newest: &Membership) {

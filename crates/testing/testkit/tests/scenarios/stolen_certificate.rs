@@ -15,8 +15,11 @@ use strongroom_testkit::{
     Caller, Cluster, ExplainFailure as _, Node, PeerCaller, TestIdentity, evidence, wait,
 };
 use strongroom_wire::{
-    peer::{ProposeRequest, RaftRequest, not_proposed::Cause, propose_response::Result as Answer},
-    v1::Event,
+    peer::{
+        ProposeRequest, RaftRequest, ReportRequest, not_proposed::Cause,
+        propose_response::Result as Answer,
+    },
+    v1::{AddMemberRequest, Event, RemoveMemberRequest},
 };
 use uuid::Uuid;
 
@@ -107,6 +110,33 @@ async fn events_of_callers(auditor: &Caller) -> Vec<Event> {
     events.retain(|event| event.kind != "ceremony");
     assert!(!events.is_empty());
     events
+}
+
+/// Removal is the remedy for an invitation that somebody else has used.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_is_removed_before_it_joins_is_refused() {
+    let cluster = Cluster::builder("never-joined").nodes(1).spares(1).serving().await.unwrap();
+    let (member, invited) = (cluster.node(1), cluster.node(2));
+    // Its first start gives it the identity that its calls need.
+    invited.start().await.unwrap();
+    invited.stop(Duration::from_mins(1)).await.unwrap();
+
+    let administrator = cluster.administrator(member);
+    let addition = AddMemberRequest { node_id: invited.id, replaces: 0 };
+    administrator.cluster().add_member(addition).await.unwrap();
+    let removal = RemoveMemberRequest { node_id: invited.id, accept_loss_of_quorum: false };
+    administrator.cluster().remove_member(removal).await.unwrap();
+
+    wait::until("the node is refused", Duration::from_secs(20), || async {
+        let thief = PeerCaller::new(invited, member, cluster.pki())?;
+        let refusal = thief.node().report(ReportRequest::default()).await.err();
+        let refusal = refusal.context("its call was accepted")?;
+        anyhow::ensure!(refusal.message().contains("was removed"), "{refusal}");
+        Ok(())
+    })
+    .await
+    .unwrap();
+    cluster.finish().await.unwrap();
 }
 
 /// Term and node of a leader, and the index of an entry that it appended.
