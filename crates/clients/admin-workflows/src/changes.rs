@@ -96,8 +96,10 @@ async fn describe_one<C: Calls>(calls: &C, change: &PendingChange) -> PendingCha
     let id = |arn: &str| arn.rsplit_once(":key/").map(|(_, id)| id.to_owned());
     let ids = ["key", "old_key"].into_iter().filter_map(|name| id(part(change, name))).collect();
     let aliases = names::Aliases::of(calls, ids).await;
+    // A digest tells the approver nothing. It only keeps the change from replacing a later one.
+    let is_shown = |part: &&ChangePart| part.name != document && part.name != "replaced_sha256";
     let mut parts = Vec::new();
-    for ChangePart { name, value } in change.parts.iter().filter(|part| part.name != document) {
+    for ChangePart { name, value } in change.parts.iter().filter(is_shown) {
         let value = match name.as_str() {
             "key" | "old_key" => id(value).map_or_else(|| value.clone(), |id| aliases.label(&id)),
             "principal" | "grantee" | "retiring_principal" => names::principal(value),
@@ -201,6 +203,13 @@ pub fn diff(current: &str, proposed: &str) -> Vec<String> {
     let (current, proposed) = (pretty_print(current), pretty_print(proposed));
     let diff = TextDiff::from_lines(&current, &proposed);
     diff.iter_all_changes().map(|it| format!("{}{}", it.tag(), it.value().trim_end())).collect()
+}
+
+/// Like [`diff`], but leaves out the unchanged statements of a long policy.
+#[must_use]
+pub fn short_diff(before: &str, after: &str) -> Vec<String> {
+    diff_of_changed_statements(before, after)
+        .map_or_else(|| diff(before, after), |(lines, _)| lines)
 }
 
 /// Returns the diff of two long policies without the statements that both have, and their number.

@@ -118,9 +118,44 @@ pub fn describe_path(path: &AccessPath) -> String {
     parts.join(", ")
 }
 
-/// Returns what the `decisions` of a simulation leave out: that the user can't authenticate, and how
-/// it can get a denied action in one step.
+/// Returns what the `decisions` of a simulation leave out: that the key can't be used, that the user
+/// can't authenticate, and how it can get a denied action in one step.
 pub async fn notes_on_simulation<C: Calls>(
+    calls: &C,
+    simulation: &SimulatePrincipalPolicyRequest,
+    decisions: &[SimulatedDecision],
+) -> Result<Vec<String>, C::Error> {
+    let mut notes = Vec::from_iter(note_on_key(calls, &simulation.key_id).await?);
+    notes.extend(notes_on_principal(calls, simulation, decisions).await?);
+    Ok(notes)
+}
+
+/// Says that the state of a simulation's key keeps everybody from using it, if it does.
+async fn note_on_key<C: Calls>(calls: &C, key_id: &str) -> Result<Option<String>, C::Error> {
+    if key_id.is_empty() {
+        return Ok(None);
+    }
+    let described =
+        optional::look_up(calls, DescribeKeyRequest { key_id: key_id.to_owned() }).await;
+    // The decisions themselves say if there is no such key.
+    let Some(described) = crate::found::<C, _>(described)? else { return Ok(None) };
+    let Some(key) = described.and_then(|described| described.key_metadata) else {
+        return Ok(Some(
+            "not checked: the key's state: that needs the right kms:DescribeKey".to_owned(),
+        ));
+    };
+    let state = match key.key_state() {
+        KeyState::Enabled => return Ok(None),
+        KeyState::Disabled => "is disabled",
+        KeyState::PendingDeletion => "is pending deletion",
+        KeyState::PendingImport => "has no key material",
+        KeyState::Unavailable | KeyState::Unspecified => "is unavailable",
+    };
+    Ok(Some(format!("the key {state}, so every call that uses it fails, even if it is allowed")))
+}
+
+/// Says that a simulation's user can't authenticate, and how it can get a denied action in one step.
+async fn notes_on_principal<C: Calls>(
     calls: &C,
     simulation: &SimulatePrincipalPolicyRequest,
     decisions: &[SimulatedDecision],

@@ -11,6 +11,7 @@ use crate::{
     optional::Optional,
     search::{AuditLogSearch, value},
     shell::{ShellCommand, shell_quote},
+    units::time_text,
     v1::*,
 };
 
@@ -18,6 +19,9 @@ use crate::{
 const NAME_BYTES_MAX: usize = 255;
 /// The maximum duration of a session of any kind.
 pub(crate) const SESSION_MS_MAX: u64 = 36 * 3_600_000;
+
+/// The warning for a [`warn_of_surviving_access`] that has failed, or was given up.
+pub const SEARCH_INCOMPLETE: &str = "not all that they have created could be searched";
 
 /// A name or credential that identifies somebody to lock out.
 pub struct LockOutTarget {
@@ -81,6 +85,57 @@ pub async fn lock_out<C: Calls>(
         }
         warnings.push(format!("skipped: {label} {problem}"));
     }
+}
+
+/// Returns the sentence that tells the operator whether a person was locked out, and if not, why.
+#[must_use]
+pub fn describe_result(
+    LockedPerson { name, since_ms, spared, unchanged, ended_others }: &LockedPerson,
+) -> String {
+    if *ended_others {
+        format!(
+            "{name} is NOT locked out, because that is you. All other credentials and the sessions have ended"
+        )
+    } else if *spared {
+        format!(
+            "{name} is NOT locked out, because that is you or the last administrator. Only the named \
+             credentials and the sessions have ended"
+        )
+    } else if *unchanged {
+        format!("{name} is locked out since {}: nothing changed", time_text(*since_ms))
+    } else {
+        format!("{name} is locked out: all credentials and sessions have ended")
+    }
+}
+
+/// Adds warnings about what a lockout leaves valid: credentials that the person created, and others
+/// who signed in as that user.
+pub async fn warn_of_surviving_access<C: Calls>(
+    calls: &C,
+    persons: &[LockedPerson],
+    now_ms: u64,
+    warnings: &mut Vec<String>,
+) -> Result<(), C::Error> {
+    for LockedPerson { name, spared, .. } in persons {
+        if *spared {
+            continue;
+        }
+        warnings.extend(describe_surviving_credentials(calls, name).await?);
+        let signed_in = find_people_signed_in_as(&Optional(calls), name, now_ms).await?;
+        // The cluster accepts any subject of a provider, so a typo would go unnoticed.
+        if name.contains('#') && signed_in.is_empty() {
+            warnings.push(format!("{name} has not signed in for 36 hours: check the spelling"));
+        }
+        for other in
+            signed_in.iter().filter(|other| persons.iter().all(|person| person.name != **other))
+        {
+            warnings.push(format!(
+                "{} has signed in as {name}, too, and was not locked out",
+                shell_quote(other)
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Returns the audit filter for the sign-ins whose sessions can still be valid at `time_ms` or

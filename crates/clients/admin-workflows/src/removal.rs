@@ -9,6 +9,7 @@ mod pending;
 
 use std::{collections::BTreeSet, time::Duration};
 
+use strongroom_base::text::plural;
 use strongroom_operations::{AccessEffect, Operation, Reason};
 
 pub(crate) use self::end_state::holder_of;
@@ -63,6 +64,18 @@ pub enum Outcome {
     NotReached,
 }
 
+impl Outcome {
+    /// Says what is wrong, unless the state is reached.
+    #[must_use]
+    pub fn problem(self) -> Option<&'static str> {
+        match self {
+            Self::Reached => None,
+            Self::Unknown => Some("it is not known whether the access has ended"),
+            Self::NotReached => Some("the access has not ended"),
+        }
+    }
+}
+
 /// A user who has lost a credential, and can still authenticate.
 pub struct RemainingCredentials {
     pub user: String,
@@ -87,9 +100,10 @@ pub struct RemovalReport {
 }
 
 impl RemovalReport {
-    /// Returns the report of a check that has not run, for the reason `why`.
+    /// Returns the report of a check that its caller has given up.
     #[must_use]
-    pub fn not_checked(end_state: Option<&EndState>, why: &str) -> Self {
+    pub fn timed_out(end_state: Option<&EndState>) -> Self {
+        let why = "it took too long. See `strongroom key users KEY`";
         Self {
             outcome: end_state.map_or(Outcome::Reached, |_| Outcome::Unknown),
             unchecked: [format!("what access remains: {why}")].into(),
@@ -105,14 +119,15 @@ impl RemovalReport {
         let mut lines = Vec::from_iter(self.paths.iter().take(FINDINGS_SHOWN).map(sentence));
         if let more @ 1.. = self.paths.len().saturating_sub(FINDINGS_SHOWN) {
             lines.push(format!(
-                "{more} more ways remain: `strongroom key users KEY` lists those to a key"
+                "and {}: `strongroom key users KEY` lists those to a key",
+                plural(more, "more way")
             ));
         }
         for RemainingCredentials { user, kinds } in self.credentials.iter().take(FINDINGS_SHOWN) {
             lines.push(format!("{user} can still call with {}", kinds.join(" and ")));
         }
         if let more @ 1.. = self.credentials.len().saturating_sub(FINDINGS_SHOWN) {
-            lines.push(format!("{more} more users still have other credentials"));
+            lines.push(format!("and {} with other credentials", plural(more, "more user")));
         }
         lines.extend(self.approvers.map(|count| {
             let problem = strongroom_wire::describe_missing_approvers(count as usize);

@@ -6,7 +6,7 @@
 use std::cell::Cell;
 
 use serde::Serialize;
-use strongroom_admin_workflows::removal::{self, EndState, Outcome, RemovalReport, SentChange};
+use strongroom_admin_workflows::removal::{self, EndState, RemovalReport, SentChange};
 
 use crate::{connect::CommandSession, output::printable, progress::with_spinner, stdio};
 
@@ -73,9 +73,9 @@ pub(crate) async fn check(session: &CommandSession, end_state: Option<&EndState>
     // The removal is in force already, so the check must not hold up the command for long.
     let check = removal::check(session, &changes, end_state);
     let check = tokio::time::timeout(session.settings.timeout, Box::pin(check));
-    with_spinner(session.output, "checking what access remains", check).await.unwrap_or_else(|_| {
-        RemovalReport::not_checked(end_state, "it took too long. See `strongroom key users KEY`")
-    })
+    with_spinner(session.output, "checking what access remains", check)
+        .await
+        .unwrap_or_else(|_| RemovalReport::timed_out(end_state))
 }
 
 /// Prints the JSON output of a command that has a result, with the warnings of the check.
@@ -102,11 +102,7 @@ pub(crate) fn finish(
 ) -> anyhow::Result<u8> {
     warnings.extend(report.warnings());
     print_warnings(session, &warnings)?;
-    let problem = match report.outcome {
-        Outcome::Reached => return Ok(EXIT_REACHED),
-        Outcome::Unknown => "it is not known whether the access has ended",
-        Outcome::NotReached => "the access has not ended",
-    };
+    let Some(problem) = report.outcome.problem() else { return Ok(EXIT_REACHED) };
     if !session.output.is_json() {
         eprintln!(
             "error: {problem}. What was revoked stays revoked, and you can repeat the command"

@@ -1,9 +1,16 @@
 //! Calls the node's gRPC services in-process, with the credentials of the person who signed in.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+mod history;
+
+use std::{
+    convert::Infallible,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use futures::future::BoxFuture;
 use http::Extensions;
+use parking_lot::{Mutex, MutexGuard};
 use strongroom_operations::Reason;
 use strongroom_secmem::SecretText;
 use strongroom_wire::{
@@ -13,6 +20,7 @@ use strongroom_wire::{
 use tonic::{Request, Status, body::Body, metadata::MetadataValue};
 use tower::util::BoxCloneSyncService;
 
+use self::history::CallHistory;
 use crate::problem::ConsoleError;
 
 /// The node's gRPC services, as one HTTP service that the console calls in-process.
@@ -44,12 +52,19 @@ pub(crate) struct ConsoleApiClient {
     /// The visitor's bearer credential, which is attached to every call. It is `None` before
     /// sign-in.
     credential: Option<Arc<SecretText>>,
+    /// The outcomes of the calls so far, which clones share.
+    history: Arc<Mutex<CallHistory>>,
 }
 
 impl ConsoleApiClient {
     /// Creates a client without credentials.
     pub(crate) fn new(services: InProcessServices, extensions: Extensions) -> Self {
-        Self { services, extensions, credential: None }
+        Self { services, extensions, credential: None, history: Arc::default() }
+    }
+
+    /// Returns the outcomes of the calls that this client and its clones have made.
+    pub(crate) fn history(&self) -> MutexGuard<'_, CallHistory> {
+        self.history.lock()
     }
 
     /// Returns this client with `credential` attached to every call.
@@ -88,20 +103,23 @@ impl ConsoleApiClient {
     pub(crate) async fn send<M: Rpc>(&self, message: M) -> Result<M::Response, Status> {
         let timeout =
             if strongroom_wire::rsa::generates_rsa(&message) { RSA_TIMEOUT } else { CALL_TIMEOUT };
-        self.send_any(AnyCall::new(message), timeout).await.map(downcast)
+        self.send_any(M::PATH, AnyCall::new(message), timeout).await.map(downcast)
     }
 
     /// Sends a type-erased request, so that this code is compiled only once for all calls.
     fn send_any(
         &self,
+        path: &'static str,
         call: AnyCall,
         timeout: Duration,
     ) -> BoxFuture<'_, Result<Box<dyn AnyMessage>, Status>> {
         Box::pin(async move {
             let mut request = self.request(call)?;
             request.set_timeout(timeout);
-            let response = send_unary(self.services.clone(), request, RESPONSE_BYTES_MAX);
-            Ok(response.await?.into_inner())
+            let sent_at = Instant::now();
+            let result = send_unary(self.services.clone(), request, RESPONSE_BYTES_MAX).await;
+            self.history().add(path, sent_at, &result);
+            Ok(result?.into_inner())
         })
     }
 

@@ -15,6 +15,7 @@ use tonic::body::Body;
 use tower::{Service, ServiceExt as _, util::BoxCloneSyncService};
 
 use crate::{
+    aftermath,
     api::{ConsoleApiClient, InProcessServices},
     assets, headers,
     pages::{self, overview::EnteredShares, provider::ProviderEndpointsCache},
@@ -317,6 +318,7 @@ fn build_router(app: ConsoleState) -> Router {
         .route("/console/checklist", get(checklist::page))
         .route("/console/cluster", get(cluster::page).post(cluster::act))
         .fallback(pages::not_found)
+        .layer(middleware::from_fn_with_state(app.clone(), aftermath::follow_up))
         .layer(middleware::from_fn_with_state(app.clone(), reload::redirect_after_post))
         .layer(middleware::from_fn_with_state(app.clone(), headers::add))
         .layer(DefaultBodyLimit::max(FORM_BYTES_MAX))

@@ -69,6 +69,12 @@ impl Form {
         Self(pairs.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
     }
 
+    /// Replaces all values of a field by `value`, or removes the field.
+    pub(crate) fn set(&mut self, name: &str, value: Option<&str>) {
+        self.0.retain(|(key, _)| key != name);
+        self.0.extend(value.map(|value| (name.to_owned(), value.to_owned())));
+    }
+
     /// Parses a field as an encryption context with one `key=value` on each line.
     pub(crate) fn context(&self, name: &str) -> Result<BTreeMap<String, String>, ConsoleError> {
         context(self.text(name))

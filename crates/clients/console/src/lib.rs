@@ -10,6 +10,8 @@
 //! | `api` | calls to the node's services |
 //! | `session`, `visitor` | who is signed in, and what each request must prove |
 //! | `reload`, `transient_store` | temporary storage, so that Reload, Back and an expired session lose nothing |
+//! | `edit` | forms that replace stored values, and overwrite no change of others |
+//! | `notice`, `aftermath` | what came of a form, including the check after a removal of access |
 //! | `headers` | the security headers of every page |
 //! | `pages` | one module for each part of the console |
 //! | `text`, `form`, `problem`, `assets` | formatting values; forms; errors; styles and scripts |
@@ -19,14 +21,17 @@
 
 #![allow(clippy::disallowed_methods, reason = "sessions end by the clock of this machine")]
 
+mod aftermath;
 mod api;
 mod app;
 mod assets;
+mod edit;
 mod examples;
 mod form;
 mod headers;
 mod listing;
 mod message;
+mod notice;
 mod pages;
 mod problem;
 mod reload;

@@ -10,10 +10,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use strongroom_admin_workflows::Rpc;
+use strongroom_admin_workflows::{
+    Rpc,
+    key_users::{self, KeyUsersPage},
+};
 use strongroom_wire::v1::*;
 
-use crate::{api::ConsoleApiClient, form::Form, problem::ConsoleError};
+use crate::{api::ConsoleApiClient, form::Form, pages::FormChoice, problem::ConsoleError};
 
 /// The number of rows on one page of a list in the web console.
 const ROWS_PER_PAGE: usize = 100;
@@ -58,6 +61,14 @@ paged! {
 
 /// An item that a list can sort, search and paginate.
 pub(crate) trait ListingRow: Send {
+    /// The orders that the list offers besides that of the sort key, each with its label.
+    const ORDERS: &'static [(&'static str, &'static str)] = &[];
+
+    /// Returns the value by which one of [`Self::ORDERS`] sorts the row, largest first.
+    fn rank(&self, _order: &str) -> u64 {
+        0
+    }
+
     /// Returns the row's sort key, which must be unique in its list.
     fn sort_key(&self) -> String;
 
@@ -88,6 +99,25 @@ pub(crate) async fn for_each_row<R: Paged>(
     Ok(Some(
         "The list is too long to read here, so this is only a part. The command line shows all.",
     ))
+}
+
+/// Reads who can use a key, from `marker` on. If that takes too long, the result has a marker again.
+pub(crate) async fn read_key_users(
+    api: &ConsoleApiClient,
+    key: &KeyMetadata,
+    marker: &str,
+) -> Result<KeyUsersPage, ConsoleError> {
+    let began = Instant::now();
+    let mut all = key_users::page(api, key, marker).await?;
+    while !all.next_marker.is_empty() && began.elapsed() < READ_TIME_MAX {
+        let page = key_users::page(api, key, &all.next_marker).await?;
+        all.users.extend(page.users);
+        all.unchecked.extend(page.unchecked);
+        all.next_marker = page.next_marker;
+    }
+    all.unchecked.sort_unstable();
+    all.unchecked.dedup();
+    Ok(all)
 }
 
 /// The message that the console shows in place of a list that the visitor may not read.
@@ -158,12 +188,15 @@ impl<T: ListingRow> Listing<T> {
 
     /// Counts a row if it matches the search, and keeps it if it belongs on the page that is shown.
     fn add(&mut self, row: T) {
-        let position = row.sort_key();
-        let text = format!("{position} {}", row.search_text()).to_lowercase();
+        let text = format!("{} {}", row.sort_key(), row.search_text()).to_lowercase();
         if !self.search().to_lowercase().split_whitespace().all(|word| text.contains(word)) {
             return;
         }
         self.matches += 1;
+        let position = match T::ORDERS.iter().find(|(order, _)| *order == self.order()) {
+            Some((order, _)) => format!("{:020} {}", u64::MAX - row.rank(order), row.sort_key()),
+            None => row.sort_key(),
+        };
         if case_insensitive_key(&position)
             <= case_insensitive_key(self.query.text(&self.cursor_parameter()))
         {
@@ -179,6 +212,22 @@ impl<T: ListingRow> Listing<T> {
     /// Returns the name of the URL parameter that holds the sort key after which this page begins.
     fn cursor_parameter(&self) -> String {
         format!("{}_after", self.name)
+    }
+
+    /// Returns the name of the URL parameter that selects the list's order.
+    pub(crate) fn order_parameter(&self) -> String {
+        format!("{}_order", self.name)
+    }
+
+    /// Returns the order that the visitor has selected, or an empty string for the default one.
+    fn order(&self) -> &str {
+        self.query.text(&self.order_parameter())
+    }
+
+    /// Returns the menu of orders. It is empty if the list has only one.
+    pub(crate) fn order_choices(&self) -> Vec<FormChoice> {
+        let by_name = (!T::ORDERS.is_empty()).then_some(("", "Name"));
+        FormChoice::of(by_name.into_iter().chain(T::ORDERS.iter().copied()), self.order())
     }
 
     /// Returns the rows of the page that is shown, in order.
@@ -198,7 +247,7 @@ impl<T: ListingRow> Listing<T> {
 
     /// Returns the parameters of the URL that a new search in this list keeps.
     pub(crate) fn kept(&self) -> Vec<(&str, &str)> {
-        self.query.pairs_without(&[self.name, &self.cursor_parameter()])
+        self.query.pairs_without(&[self.name, &self.cursor_parameter(), &self.order_parameter()])
     }
 
     /// Returns the message to show when the page has no rows. `none` is the message for a list that
@@ -244,5 +293,36 @@ impl<T: ListingRow> Listing<T> {
         let mut query = form_urlencoded::Serializer::new(String::new());
         query.extend_pairs(self.query.pairs_without(&[&cursor])).append_pair(&cursor, after);
         format!("?{}#{}", query.finish(), self.name)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn names(query: &str) -> (Vec<String>, Option<String>) {
+        // The dates have different lengths, and some are equal.
+        let user = |number: u64| User {
+            principal_name: format!("user-{number:03}"),
+            created_ms: number / 2,
+            locked: number == 249,
+            ..<_>::default()
+        };
+        let list =
+            Listing::of("users", &Form::parse(query.as_bytes()), (0..250).map(user).collect());
+        (list.rows().into_iter().map(ListingRow::sort_key).collect(), list.next_page())
+    }
+
+    #[test]
+    fn an_order_and_a_search_cover_the_rows_of_all_pages() {
+        let (mut all, mut next) = names("users_order=created");
+        while let Some(link) = next {
+            let page;
+            (page, next) = names(link.trim_start_matches('?').trim_end_matches("#users"));
+            all.extend(page);
+        }
+        let pair = |half: u64| [half * 2, half * 2 + 1].map(|number| format!("user-{number:03}"));
+        assert_eq!(all, Vec::from_iter((0..125).rev().flat_map(pair)));
+        assert_eq!(names("users=locked").0, ["user-249"]);
     }
 }

@@ -35,9 +35,10 @@ use axum::response::{Html, IntoResponse as _, Response};
 use strongroom_operations::Operation;
 
 use crate::{
+    edit::{self, SEEN_PREFIX},
     form::Form,
+    notice::VisitorNotice,
     problem::{ConsoleError, PageResult},
-    session::VisitorNotice,
     text,
     visitor::Visitor,
 };
@@ -179,7 +180,8 @@ pub(crate) struct PageFrame {
 impl PageFrame {
     /// Builds the frame of a page for `visitor`, and takes the pending notice from the session.
     pub(crate) fn of(visitor: &Visitor) -> Self {
-        let (who, notice) = (&visitor.session.who, visitor.session.notice());
+        let who = &visitor.session.who;
+        let notice = visitor.session.notice().or_else(|| visitor.approval_notice());
         Self {
             path: visitor.path.clone(),
             node: visitor.app.this_node().name,
@@ -236,6 +238,21 @@ impl PageFrame {
     /// the `current` value.
     fn value(&self, action: &str, field: &str, current: impl std::fmt::Display) -> String {
         if self.was(action) { self.sent.text(field).to_owned() } else { current.to_string() }
+    }
+
+    /// Returns the content of the hidden field that records the stored value of `field` (see
+    /// [`crate::edit`]). A form that is shown again keeps the value from when it was first opened.
+    fn seen(&self, field: &str, stored: impl std::fmt::Display) -> String {
+        let sent = self.sent.all(&format!("{SEEN_PREFIX}{field}")).next().map(str::to_owned);
+        sent.unwrap_or_else(|| edit::encode_seen(&stored.to_string()))
+    }
+
+    /// Returns what the visitor has just entered in such a field, or else the value to be `shown`.
+    fn edited(&self, field: &str, shown: impl std::fmt::Display) -> String {
+        match self.sent.has(&format!("{SEEN_PREFIX}{field}")) {
+            true => self.sent.text(field).to_owned(),
+            false => shown.to_string(),
+        }
     }
 
     /// Returns `true` if the visitor has just chosen this value in the form with this `action`.

@@ -87,20 +87,22 @@ impl ConsoleError {
     }
 
     /// Returns the error as a sentence for the visitor.
+    ///
+    /// A request that waits for approval has not failed, so its text is empty. Every page's frame
+    /// then has a notice with the link to the pending change.
     pub(crate) fn text(&self) -> String {
-        match Reason::of(&self.reason) {
-            Reason::ApprovalRequired => {
-                "A second person must approve this change. It waits under Approvals, where you complete it afterwards."
-                    .to_owned()
-            }
-            _ => to_sentence(&self.message),
-        }
+        if self.awaited_change().is_some() { String::new() } else { to_sentence(&self.message) }
+    }
+
+    /// Returns the id of the pending change that the request has become.
+    fn awaited_change(&self) -> Option<&String> {
+        self.metadata.get("change_id").filter(|_| self.reason == Reason::ApprovalRequired.text())
     }
 }
 
 /// Turns an error message into a sentence. The cluster's messages begin with a lower-case letter or
 /// a field name, and have no full stop.
-fn to_sentence(message: &str) -> String {
+pub(crate) fn to_sentence(message: &str) -> String {
     let (first, rest) = message.split_once(' ').unwrap_or((message, ""));
     let message =
         &match first.contains(['_', '.']) && !first.contains(['/', '`']) && !rest.is_empty() {
@@ -157,6 +159,9 @@ impl IntoResponse for ConsoleError {
         }
         if self.reason == Reason::Sealed.text() {
             return Redirect::to(visitor::CEREMONY_PATH).into_response();
+        }
+        if let Some(change_id) = self.awaited_change() {
+            return Redirect::to(&format!("/console/approvals/{change_id}")).into_response();
         }
         let title = match self.status {
             StatusCode::NOT_FOUND => "Not found",

@@ -6,13 +6,17 @@
 
 use axum::{
     body::Body,
-    extract::{Request, State},
+    extract::{FromRequestParts as _, Request, State},
     middleware::Next,
     response::{Html, IntoResponse as _, Response},
 };
 use http::{HeaderValue, Method, StatusCode, header};
 
-use crate::{app::ConsoleState, form::Form, visitor::session_id};
+use crate::{
+    app::ConsoleState,
+    form::Form,
+    visitor::{Visitor, session_id},
+};
 
 /// The maximum size of a stored page: enough for a form that is shown again with every character
 /// escaped.
@@ -42,10 +46,12 @@ pub(crate) async fn redirect_after_post(
     let query = Form::parse(uri.query().unwrap_or_default().as_bytes());
     if request.method() != Method::POST {
         let id = query.text("result");
-        let stored_page = session
-            .and_then(|session| session.pages.get(id))
-            .or_else(|| app.secret_pages().take(id));
-        return match stored_page {
+        if let Some(page) = session.and_then(|session| session.pages.get(id)) {
+            // The credentials with which the page was made may have been revoked since.
+            let visitor = Visitor::from_request_parts(&mut request.into_parts().0, &app).await;
+            return visitor.map_or_else(|redirect| redirect, |_| Html(page).into_response());
+        }
+        return match app.secret_pages().take(id) {
             Some(page) => Html(page).into_response(),
             None => next.run(request).await,
         };

@@ -16,7 +16,7 @@ use strongroom_secmem::SecretText;
 use strongroom_wire::v1::WhoAmIResponse;
 use subtle::ConstantTimeEq as _;
 
-use crate::{form::Form, transient_store::TransientStore};
+use crate::{notice::VisitorNotice, transient_store::TransientStore};
 
 /// A session expires after this long without a request.
 const SESSION_IDLE_MAX: Duration = Duration::from_mins(15);
@@ -40,16 +40,6 @@ pub(crate) fn random_text() -> String {
     let mut bytes = [0; 32];
     getrandom::fill(&mut bytes).expect("the system has random numbers");
     BASE64URL_NOPAD.encode(&bytes)
-}
-
-/// A message to show the visitor on the next page.
-pub(crate) struct VisitorNotice {
-    /// The success or failure message to display at the top of the console's next page.
-    pub(crate) text: String,
-    /// Whether the message reports a failure.
-    pub(crate) is_problem: bool,
-    /// The form that failed, for filling in its fields again.
-    pub(crate) sent: Form,
 }
 
 /// The console session of one signed-in visitor.

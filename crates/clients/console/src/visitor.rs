@@ -17,12 +17,14 @@ use strongroom_wire::v1::NodeState;
 use subtle::ConstantTimeEq as _;
 
 use crate::{
+    aftermath::ClientSlot,
     api::ConsoleApiClient,
     app::ConsoleState,
     form::Form,
+    notice::{NoticeTone, VisitorNotice},
     pages::{GATED_OPERATIONS, reauthenticate},
     problem::{ConsoleError, PageResult},
-    session::{ConsoleSession, VisitorNotice},
+    session::ConsoleSession,
 };
 
 /// The header that marks a page's background requests.
@@ -99,20 +101,37 @@ pub(crate) struct Visitor {
 impl Visitor {
     /// Shows a success message on the visitor's next page.
     pub(crate) fn show_success(&self, text: impl Into<String>) {
-        self.session.set_notice(VisitorNotice {
-            text: text.into(),
-            is_problem: false,
-            sent: Form::default(),
-        });
+        self.session.set_notice(VisitorNotice::new(NoticeTone::Success, text));
     }
 
-    /// Shows a failure message on the visitor's next page.
+    /// Shows a failure message on the visitor's next page. If the request only waits for approval,
+    /// the page says that instead.
     pub(crate) fn show_failure(&self, text: impl Into<String>) {
-        self.session.set_notice(VisitorNotice {
-            text: text.into(),
-            is_problem: true,
+        let failure = || VisitorNotice {
             sent: self.sent.clone(),
-        });
+            ..VisitorNotice::new(NoticeTone::Failure, text)
+        };
+        self.session.set_notice(self.approval_notice().unwrap_or_else(failure));
+    }
+
+    /// Shows the error of a task that reports its other outcomes itself.
+    pub(crate) fn show_if_failed(&self, result: Result<(), ConsoleError>) {
+        if let Err(problem) = result {
+            self.show_failure(problem.text());
+        }
+    }
+
+    /// Adds warnings to the message for the visitor's next page.
+    pub(crate) fn add_warnings(&self, warnings: impl IntoIterator<Item = String>) {
+        if let Some(notice) = self.session.notice() {
+            self.session.set_notice(notice.with_warnings(warnings));
+        }
+    }
+
+    /// Returns the notice for a form whose request now waits for approval, if this is one.
+    pub(crate) fn approval_notice(&self) -> Option<VisitorNotice> {
+        let change_id = self.api.history().awaited_change.clone()?;
+        Some(VisitorNotice::awaiting_approval(change_id, self.sent.clone()))
     }
 
     /// Shows the outcome of a change on the next page: `text` if it succeeded, or else its error.
@@ -161,6 +180,17 @@ impl Visitor {
     }
 }
 
+/// Sends a browser to the sign-in page, which gets `more_query` and leads back to the requested page.
+fn redirect_to_sign_in(parts: &Parts, is_visit: bool, more_query: &str) -> Response {
+    let path = parts.uri.path_and_query().map_or("", http::uri::PathAndQuery::as_str);
+    let next = match parts.method {
+        http::Method::GET if is_visit => path,
+        _ => "/console/",
+    };
+    let next: String = form_urlencoded::byte_serialize(next.as_bytes()).collect();
+    Redirect::to(&format!("{SIGN_IN_PATH}?next={next}{more_query}")).into_response()
+}
+
 impl FromRequestParts<ConsoleState> for Visitor {
     type Rejection = Response;
 
@@ -170,17 +200,16 @@ impl FromRequestParts<ConsoleState> for Visitor {
         }
         let is_visit = !is_background(&parts.headers);
         let id = session_id(app, &parts.headers);
-        let session = id.and_then(|id| app.sessions().find(&id, is_visit));
-        let Some(session) = session else {
-            let path = parts.uri.path_and_query().map_or("", http::uri::PathAndQuery::as_str);
-            let next = match parts.method {
-                http::Method::GET if is_visit => path,
-                _ => "/console/",
-            };
-            let next: String = form_urlencoded::byte_serialize(next.as_bytes()).collect();
-            return Err(Redirect::to(&format!("{SIGN_IN_PATH}?next={next}")).into_response());
+        let session = id.as_ref().and_then(|id| app.sessions().find(id, is_visit));
+        let Some((id, session)) = id.zip(session) else {
+            return Err(redirect_to_sign_in(parts, is_visit, ""));
         };
+        // The client keeps the request's extensions, so it must not find the slot among them.
+        let slot = parts.extensions.remove::<ClientSlot>();
         let api = app.api(parts).with(Arc::clone(&session.credential));
+        if let Some(slot) = slot {
+            slot.0.get_or_init(|| api.clone());
+        }
         let shows_buttons =
             is_visit || ["/console/", "/console/cluster"].contains(&parts.uri.path());
         let denied = if shows_buttons {
@@ -188,6 +217,11 @@ impl FromRequestParts<ConsoleState> for Visitor {
         } else {
             Vec::new()
         };
+        // That question has also tested the credentials, which a lock-out or a revocation ends.
+        if api.history().is_signed_out {
+            app.sessions().end(&id);
+            return Err(redirect_to_sign_in(parts, is_visit, "&ended=on"));
+        }
         Ok(Self {
             api,
             session,

@@ -6,7 +6,7 @@ mod suspects;
 use anyhow::{Context as _, ensure};
 use clap::{Args, builder::NonEmptyStringValueParser};
 use serde_json::{Value, json};
-use strongroom_admin_workflows::{Calls as _, lock_out, optional::Optional, shell::shell_quote};
+use strongroom_admin_workflows::{Calls as _, lock_out, shell::shell_quote};
 use strongroom_base::limits::SUSPECTS_MAX;
 use strongroom_client::proto::LockedPerson;
 
@@ -63,7 +63,7 @@ pub(crate) async fn run(args: LockOutArgs, session: CommandSession) -> anyhow::R
     }
     persons
         .iter()
-        .try_for_each(|person| output.print_text(printable(&describe_lock_out_result(person))))?;
+        .try_for_each(|person| output.print_text(printable(&lock_out::describe_result(person))))?;
 
     let mut certificates = Vec::new();
     for request in targets.certificates {
@@ -83,11 +83,11 @@ pub(crate) async fn run(args: LockOutArgs, session: CommandSession) -> anyhow::R
     // The lock-out is done, and `audit exposure` does the full search, so this one has a time limit.
     let searched = tokio::time::timeout(
         session.settings.timeout,
-        warn_of_surviving_access(&session, &persons, &mut warnings),
+        lock_out::warn_of_surviving_access(&session, &persons, unix_ms(), &mut warnings),
     )
     .await;
     if !matches!(searched, Ok(Ok(()))) {
-        warnings.push("not all that they have created could be searched".to_owned());
+        warnings.push(lock_out::SEARCH_INCOMPLETE.to_owned());
     }
     warnings.extend(removal::check(&session, None).await.warnings());
     let users = persons.iter().map(|person| format!(" --user={}", shell_quote(&person.name)));
@@ -114,53 +114,6 @@ pub(crate) async fn run(args: LockOutArgs, session: CommandSession) -> anyhow::R
     } else {
         EXIT_SUCCESS
     })
-}
-
-/// Returns the sentence that tells the operator whether a person was locked out, and if not, why.
-fn describe_lock_out_result(
-    LockedPerson { name, since_ms, spared, unchanged, ended_others }: &LockedPerson,
-) -> String {
-    if *ended_others {
-        format!(
-            "{name} is NOT locked out, because that is you. All other credentials and the sessions have ended"
-        )
-    } else if *spared {
-        format!(
-            "{name} is NOT locked out, because that is you or the last administrator. Only the named \
-             credentials and the sessions have ended"
-        )
-    } else if *unchanged {
-        format!("{name} is locked out since {}: nothing changed", time_text(*since_ms))
-    } else {
-        format!("{name} is locked out: all credentials and sessions have ended")
-    }
-}
-
-/// Adds warnings about what a lockout leaves valid: credentials that the person created, and others
-/// who signed in as that user.
-async fn warn_of_surviving_access(
-    session: &CommandSession,
-    persons: &[LockedPerson],
-    warnings: &mut Vec<String>,
-) -> anyhow::Result<()> {
-    for LockedPerson { name, .. } in persons.iter().filter(|person| !person.spared) {
-        warnings.extend(lock_out::describe_surviving_credentials(session, name).await?);
-        let signed_in =
-            lock_out::find_people_signed_in_as(&Optional(session), name, unix_ms()).await?;
-        // The cluster accepts any subject of a provider, so a typo would go unnoticed.
-        if name.contains('#') && signed_in.is_empty() {
-            warnings.push(format!("{name} has not signed in for 36 hours: check the spelling"));
-        }
-        for other in
-            signed_in.iter().filter(|other| persons.iter().all(|person| person.name != **other))
-        {
-            warnings.push(format!(
-                "{} has signed in as {name}, too, and was not locked out",
-                shell_quote(other)
-            ));
-        }
-    }
-    Ok(())
 }
 
 fn locked_persons_json(persons: &[LockedPerson]) -> Value {

@@ -6,21 +6,41 @@ use strongroom_wire::v1::{
 };
 
 use super::ListingRow;
-use crate::text;
+use crate::{pages::access, text};
+
+/// The order by date of creation.
+const NEWEST_FIRST: (&str, &str) = ("created", "Newest first");
 
 impl ListingRow for User {
+    const ORDERS: &'static [(&'static str, &'static str)] = &[NEWEST_FIRST];
+
+    fn rank(&self, _order: &str) -> u64 {
+        self.created_ms
+    }
+
     fn sort_key(&self) -> String {
         self.principal_name.clone()
     }
 
     fn search_text(&self) -> String {
-        let tags = self.tags.iter().map(|tag| format!("{}={}", tag.tag_key, tag.tag_value));
+        let tags = self.tags.iter().map(|tag| format!("tag:{}={}", tag.tag_key, tag.tag_value));
         let names = self.policy_names.iter().chain(&self.group_names).cloned();
-        names.chain(tags).collect::<Vec<_>>().join(" ")
+        // Every user has the fixed role `policy`, so the list does not show it.
+        let roles =
+            self.roles.iter().map(|role| text::role(*role)).filter(|role| *role != "policy");
+        let state = self.locked.then_some("locked out");
+        let words = names.chain(tags).chain(roles.chain(state).map(str::to_owned));
+        words.chain([access::team(self), text::date(self.created_ms)]).collect::<Vec<_>>().join(" ")
     }
 }
 
 impl ListingRow for IamRole {
+    const ORDERS: &'static [(&'static str, &'static str)] = &[NEWEST_FIRST];
+
+    fn rank(&self, _order: &str) -> u64 {
+        self.principal.as_ref().map_or(0, |role| role.created_ms)
+    }
+
     fn sort_key(&self) -> String {
         self.principal.as_ref().map(ListingRow::sort_key).unwrap_or_default()
     }
@@ -35,6 +55,13 @@ impl ListingRow for IamRole {
 }
 
 impl ListingRow for Group {
+    const ORDERS: &'static [(&'static str, &'static str)] =
+        &[NEWEST_FIRST, ("members", "Most members first")];
+
+    fn rank(&self, order: &str) -> u64 {
+        if order == "members" { self.members } else { self.created_ms }
+    }
+
     fn sort_key(&self) -> String {
         self.group_name.clone()
     }
@@ -45,22 +72,36 @@ impl ListingRow for Group {
 }
 
 impl ListingRow for Policy {
+    const ORDERS: &'static [(&'static str, &'static str)] =
+        &[("changed", "Last changed first"), ("attachments", "Most attachments first")];
+
+    fn rank(&self, order: &str) -> u64 {
+        if order == "attachments" { self.attachments } else { self.updated_ms }
+    }
+
     fn sort_key(&self) -> String {
         self.policy_name.clone()
     }
 
     fn search_text(&self) -> String {
-        self.description.clone()
+        format!("{} {}", self.description, text::date(self.updated_ms))
     }
 }
 
 impl ListingRow for GrantListEntry {
+    const ORDERS: &'static [(&'static str, &'static str)] = &[NEWEST_FIRST];
+
+    fn rank(&self, _order: &str) -> u64 {
+        self.created_ms
+    }
+
     fn sort_key(&self) -> String {
         format!("{} {} {}", names::principal(&self.grantee_principal), self.key_arn, self.grant_id)
     }
 
     fn search_text(&self) -> String {
-        format!("{} {} {}", self.name, self.operations.join(" "), constraint(self))
+        let (operations, created) = (self.operations.join(" "), text::time(self.created_ms));
+        format!("{} {operations} {} {created}", self.name, constraint(self))
     }
 }
 
@@ -81,7 +122,8 @@ impl ListingRow for TokenMetadata {
     }
 
     fn search_text(&self) -> String {
-        text::role(self.role).to_owned()
+        let (created, expires) = (text::time(self.created_ms), text::time(self.expires_ms));
+        format!("{} {created} {expires}", text::role(self.role))
     }
 }
 
@@ -104,6 +146,8 @@ impl ListingRow for KeyUser {
     }
 
     fn search_text(&self) -> String {
-        self.ways.keys().chain(self.steps.keys()).cloned().collect::<Vec<_>>().join(" ")
+        let ways = self.ways.iter().chain(&self.steps);
+        let ways = ways.map(|(way, operations)| format!("{way} {}", operations.join(" ")));
+        ways.chain(self.credential_problem.map(str::to_owned)).collect::<Vec<_>>().join(" ")
     }
 }

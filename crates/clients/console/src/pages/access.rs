@@ -4,6 +4,7 @@ mod grants;
 
 use askama::Template;
 use axum::response::{IntoResponse as _, Redirect};
+use strongroom_admin_workflows::{lock_out, optional::Optional};
 use strongroom_wire::v1::*;
 
 use crate::{
@@ -30,6 +31,8 @@ struct AccessPage {
     roles: Listing<IamRole>,
     /// The keys on which each listed user has grants.
     grants: grants::Grants,
+    /// The people from identity providers who are locked out. They have no row among the users.
+    locked_people: Vec<String>,
 }
 
 /// Returns the name of the user's team, or an empty string if the user is in none.
@@ -59,7 +62,14 @@ pub(crate) async fn page(visitor: Visitor) -> PageResult {
         );
     }
     let grants = grants::Grants::read(&visitor, &users.rows()).await;
-    Ok(html(&AccessPage { frame: PageFrame::of(&visitor), users, groups, roles, grants })?)
+    let locked = match lock_out::locked(&Optional(api)).await {
+        Err(problem) if problem.is_denied() => Vec::new(),
+        locked => locked?,
+    };
+    let names = locked.into_iter().map(|person| person.name);
+    let locked_people = names.filter(|name| name.contains('#')).collect();
+    let frame = PageFrame::of(&visitor);
+    Ok(html(&AccessPage { frame, users, groups, roles, grants, locked_people })?)
 }
 
 /// Handles the form that creates a user or a group.

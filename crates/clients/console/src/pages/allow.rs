@@ -27,6 +27,8 @@ struct AllowApplicationPage<'a> {
     form: &'a Form,
     /// The key's alias and id. It is empty until the key is known.
     label: String,
+    /// The key's id, so that the grant is for the key that was shown, even if its alias moves.
+    key_id: String,
     /// A checkbox for each operation of the key that can be granted.
     operations: Vec<FormChoice>,
     /// The error message to show if the grant failed, or empty.
@@ -39,8 +41,8 @@ async fn key(visitor: &Visitor, form: &Form) -> Result<KeyMetadata, ConsoleError
     Ok(visitor.api.send(request).await?.key_metadata.unwrap_or_default())
 }
 
-/// Returns the operations that the form selects, or all of the key's operations if the form offered
-/// no choice.
+/// Returns the operations that the form selects, or all of the key's operations if the form has not
+/// offered a choice yet.
 fn chosen(form: &Form, key: &KeyMetadata) -> Vec<String> {
     match form.has("operation") || form.has("offered") {
         true => form.all("operation").map(str::to_owned).collect(),
@@ -55,12 +57,17 @@ async fn show(visitor: &Visitor, form: &Form, problem: String) -> PageResult {
         frame: PageFrame::of(visitor),
         form,
         label: String::new(),
+        key_id: String::new(),
         operations: Vec::new(),
         problem,
     };
-    if form.has("key")
-        && let Ok(key) = key(visitor, form).await
-    {
+    if form.has("key") {
+        let key = match key(visitor, form).await {
+            Ok(key) => key,
+            Err(problem) => {
+                return Ok(html(&AllowApplicationPage { problem: problem.shown()?, ..page })?);
+            }
+        };
         let chosen = chosen(form, &key);
         let choice = |name: &&str| FormChoice {
             value: (*name).to_owned(),
@@ -70,6 +77,7 @@ async fn show(visitor: &Visitor, form: &Form, problem: String) -> PageResult {
         page.operations = application::operations(&key).iter().map(choice).collect();
         page.label =
             Aliases::of(&visitor.api, [key.key_id.clone()].into()).await.label(&key.key_id);
+        page.key_id = key.key_id;
     }
     Ok(html(&page)?)
 }
@@ -81,6 +89,10 @@ pub(crate) async fn page(visitor: Visitor, uri: Uri) -> PageResult {
 
 /// Creates the grant, and shows the credentials if the application is new.
 pub(crate) async fn act(PostedForm { visitor, form }: PostedForm) -> PageResult {
+    // Nothing is granted that the visitor has not seen.
+    if !form.has("offered") {
+        return show(&visitor, &form, String::new()).await;
+    }
     let intent = format!("let {} use the key {}", form.trimmed("user"), form.trimmed("key"));
     if let Some(page) = visitor.require_recent_sign_in(&form, &intent) {
         return page;

@@ -78,9 +78,12 @@ pub(crate) async fn decide(PostedForm { visitor, form }: PostedForm) -> PageResu
         let pending = visitor.api.send(ListPendingChangesRequest {}).await?.changes;
         let result = match pending.iter().find(|change| change.change_id == change_id) {
             // If a plan stops halfway, the page shows which of its steps are done.
-            Some(change) => changes::complete(&visitor.api, change, &visitor.session.who.arn)
-                .await
-                .map_err(|failed| failed.cause),
+            Some(change) => {
+                visitor.expect_end_state_of(change).await;
+                changes::complete(&visitor.api, change, &visitor.session.who.arn)
+                    .await
+                    .map_err(|failed| failed.cause)
+            }
             None => Err(ConsoleError::refused(
                 "This change no longer waits: it was completed or rejected, or has expired.",
             )),

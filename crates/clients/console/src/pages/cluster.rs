@@ -1,6 +1,7 @@
 //! The cluster page: members, backups, certificates and settings.
 
 pub(crate) mod decisions;
+mod settings;
 
 use askama::Template;
 use axum::response::{IntoResponse as _, Redirect};
@@ -50,15 +51,7 @@ const BACKUPS_SHOWN: usize = 30;
 impl ClusterPage {
     /// Returns the backup schedule with which the form is filled in: the current one, or a default.
     fn schedule(&self) -> BackupSchedule {
-        let current = self.backups.as_ref().and_then(|it| it.schedule.clone());
-        let (continuous, hold_new_material) = (Some(true), Some(true));
-        current.unwrap_or(BackupSchedule {
-            every_hours: 24,
-            keep: 30,
-            continuous,
-            hold_new_material,
-            ..<_>::default()
-        })
+        settings::shown_schedule(self.backups.as_ref().and_then(|backups| backups.schedule.clone()))
     }
 
     /// Returns the object store settings with which the backup schedule's form is filled in.
@@ -134,34 +127,6 @@ pub(crate) async fn page(visitor: Visitor, headers: HeaderMap) -> PageResult {
     Ok(html(&page)?)
 }
 
-/// Parses a backup schedule from its form.
-fn schedule(form: &Form) -> Result<BackupSchedule, ConsoleError> {
-    let text = |name: &str| form.trimmed(name).to_owned();
-    let number = |name| {
-        let number = form.number(name);
-        number.ok_or_else(|| {
-            ConsoleError::refused("Enter whole numbers for the hours and the backups.")
-        })
-    };
-    let destination = text("destination");
-    let object_store = destination.starts_with("s3:").then(|| ObjectStore {
-        endpoint: text("endpoint"),
-        region: text("region"),
-        access_key_id: text("access_key_id"),
-        secret_access_key: text("secret_access_key"),
-        ca: text("ca"),
-    });
-    Ok(BackupSchedule {
-        every_hours: number("every_hours")?,
-        keep: number("keep")?,
-        destination,
-        object_store,
-        continuous: Some(form.has("continuous")),
-        hold_new_material: Some(form.has("hold_new_material")),
-        keep_log_hours: None,
-    })
-}
-
 /// Says what a form of the cluster page does, for the page that asks for credentials.
 fn intent(form: &Form) -> String {
     match form.text("action") {
@@ -185,40 +150,16 @@ pub(crate) async fn act(PostedForm { visitor, form }: PostedForm) -> PageResult 
     }
     let api = &visitor.api;
     match form.text("action") {
-        "schedule-backups" => {
-            let result = async {
-                let request =
-                    SetBackupScheduleRequest { schedule: Some(schedule(&form)?), ..<_>::default() };
-                Ok::<_, ConsoleError>(api.send(request).await?)
-            };
-            match result.await {
-                Ok(set) if !set.problem.is_empty() => {
-                    visitor.show_failure(format!(
-                        "The schedule is set, but its destination does not work: {}",
-                        set.problem
-                    ));
-                }
-                result => drop(
-                    visitor.report(result, "The schedule is set. A backup that is due begins now."),
-                ),
-            }
-        }
+        "schedule-backups" => visitor.show_if_failed(settings::set_schedule(&visitor, &form).await),
         "back-up" => {
             let result =
                 api.send(SetBackupScheduleRequest { back_up_now: true, ..<_>::default() }).await;
             visitor.report(result, "A backup begins within seconds. Reload the page to see it.");
         }
         "remove-schedule" => {
-            let result = api.send(RemoveBackupScheduleRequest {}).await;
-            visitor
-                .report_change(result, "The cluster creates no more backups. Existing ones stay.");
+            visitor.show_if_failed(settings::remove_schedule(&visitor, &form).await)
         }
-        "set-rule" => {
-            let (required, valid_hours) =
-                (form.has("required"), form.number("hours").unwrap_or_default());
-            let result = api.send(SetApprovalRuleRequest { required, valid_hours }).await;
-            visitor.report_change(result, "The rule is in force.");
-        }
+        "set-rule" => visitor.show_if_failed(settings::set_rule(&visitor, &form).await),
         "rotate-barrier" => {
             let result = api.send(RotateBarrierRequest {}).await;
             let text = "What is written from now on is encrypted under new keys.";
@@ -239,20 +180,4 @@ pub(crate) async fn act(PostedForm { visitor, form }: PostedForm) -> PageResult 
         _ => return Err(ConsoleError::refused("The form has an unknown action.")),
     }
     Ok(Redirect::to("/console/cluster").into_response())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_schedule_for_an_object_store_has_its_keys() {
-        let of = |destination: &str| {
-            let text = format!("every_hours=24&keep=7&access_key_id=a&destination={destination}");
-            schedule(&Form::parse(text.as_bytes())).unwrap()
-        };
-        assert_eq!(of("s3%3A%2F%2Fb%2Fp").object_store.unwrap().access_key_id, "a");
-        assert!(of("%2Fmnt%2Fbackup").object_store.is_none());
-        assert!(schedule(&Form::parse(b"every_hours=daily&keep=7")).is_err());
-    }
 }

@@ -1,7 +1,7 @@
 //! The page of one key, with its tabs and the forms that change it.
 
 mod attempt;
-mod settings;
+pub(crate) mod settings;
 mod tabs;
 mod usage;
 
@@ -238,11 +238,11 @@ async fn content(
             let check = PolicyCheck::default()
                 .with_unmatched(api, strongroom_policy::PolicyKind::Key, &policy)
                 .await;
-            Tab::Policy(pretty_json(&policy), check)
+            Tab::Policy(pretty_json(&policy), PolicyCheck { stored: policy, ..check })
         }
         "users" => {
             let marker = if let KeyTabInput::Marker(marker) = &input { marker } else { "" };
-            let mut page = key_users::page(api, key, marker).await?;
+            let mut page = crate::listing::read_key_users(api, key, marker).await?;
             Tab::Users(Listing::of("users", &visitor.query, std::mem::take(&mut page.users)), page)
         }
         "grants" => {

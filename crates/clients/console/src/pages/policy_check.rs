@@ -22,9 +22,11 @@ pub(crate) struct PolicyCheck {
     pub(crate) unmatched: Vec<String>,
     /// The hash of the checked document. A form that sends it back accepts the advice.
     pub(crate) digest: String,
+    /// The stored document that the draft would replace, as of when its editor was opened.
+    pub(crate) stored: String,
     /// Whether each simulated action is allowed, and why.
     pub(crate) decisions: Vec<SimulatedDecision>,
-    /// What the decisions leave out: lock-outs, credentials and steps.
+    /// What the decisions leave out: the key's state, lock-outs, credentials and steps.
     pub(crate) notes: Vec<String>,
     /// The submitted form, with the fields of the simulation.
     pub(crate) form: Form,

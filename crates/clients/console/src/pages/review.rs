@@ -53,7 +53,16 @@ impl PrincipalAccessReview {
     pub(crate) async fn of(visitor: &Visitor, principal: &User) -> Result<Self, ConsoleError> {
         let api = &visitor.api;
         let found = review::grants(api, principal).await?;
-        let mut grants = Listing::of("grants", &visitor.query, found.shown);
+        let mut shown = found.shown;
+        if !visitor.query.trimmed("grants").is_empty() {
+            // This list shows each key's alias, and not the grant's name, so a search must find that.
+            let keys = shown.iter().map(|grant| key_id(grant).to_owned()).collect();
+            let aliases = Aliases::of(api, keys).await;
+            for grant in &mut shown {
+                grant.name = aliases.label(key_id(grant));
+            }
+        }
+        let mut grants = Listing::of("grants", &visitor.query, shown);
         grants.gap = found.gap.map(|_| "It may have grants that you can't see.");
         let keys = grants.rows().into_iter().map(|grant| key_id(grant).to_owned()).collect();
         Ok(Self {

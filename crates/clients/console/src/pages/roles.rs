@@ -4,14 +4,19 @@
 use askama::Template;
 use axum::{
     extract::Path,
-    response::{IntoResponse as _, Redirect},
+    response::{IntoResponse as _, Redirect, Response},
 };
-use strongroom_admin_workflows::credentials::{self, RecentRoleSessions};
+use strongroom_admin_workflows::{
+    credentials::{self, RecentRoleSessions},
+    units,
+};
+use strongroom_base::limits;
 use strongroom_operations::Operation;
 use strongroom_policy::PolicyKind;
 use strongroom_wire::v1::*;
 
 use crate::{
+    edit::{self, FormEdit},
     form::Form,
     pages::review::PrincipalAccessReview,
     pages::{
@@ -64,6 +69,11 @@ impl RolePage {
     fn principal(&self) -> User {
         self.role.principal.clone().unwrap_or_default()
     }
+
+    /// Returns the role's maximum session duration as its field shows it.
+    fn max_session(&self) -> String {
+        duration_text(if self.is_new { 3600 } else { self.role.max_session_seconds })
+    }
 }
 
 /// Renders the form for creating an IAM role, with an example trust policy and the result of its
@@ -105,42 +115,92 @@ pub(crate) async fn create(PostedForm { visitor, form }: PostedForm) -> PageResu
     {
         return page;
     }
-    let request = CreateRoleRequest {
-        role_name: form.trimmed("name").to_owned(),
-        trust_policy: form.text("trust_policy").to_owned(),
-        max_session_seconds: seconds(&form).unwrap_or_default(),
-        description: form.trimmed("description").to_owned(),
-        path: form.trimmed("path").to_owned(),
-        ..Default::default()
+    let created = async {
+        let request = CreateRoleRequest {
+            role_name: form.trimmed("name").to_owned(),
+            trust_policy: edit::normalised(form.text("trust_policy")),
+            max_session_seconds: parse_duration(form.text("max_session"))?,
+            description: edit::normalised(form.text("description")),
+            path: form.trimmed("path").to_owned(),
+            ..Default::default()
+        };
+        Ok::<_, ConsoleError>(visitor.api.send(request).await?)
     };
-    match visitor.api.send(request).await {
-        Ok(response) => {
-            show_success_with_advice(
-                &visitor,
-                "The role is created. Give it policies.",
-                &response.advice,
-            );
-            Ok(Redirect::to(&format!("/console/access/roles/{}", response.principal_id))
-                .into_response())
+    match created.await {
+        Ok(CreateRoleResponse { principal_id, advice, .. }) => {
+            visitor.show_success("The role is created. Give it policies.");
+            visitor.add_warnings(advice);
+            Ok(Redirect::to(&format!("/console/access/roles/{principal_id}")).into_response())
         }
-        Err(status) => {
-            new(&visitor, PolicyCheck { problem: ConsoleError::from(status).text(), ..check })
-        }
+        Err(problem) => new(&visitor, PolicyCheck { problem: problem.shown()?, ..check }),
     }
 }
 
-/// Shows a success message on the visitor's next page, followed by the cluster's advice about a
-/// trust policy.
-fn show_success_with_advice(visitor: &Visitor, text: &str, advice: &[String]) {
-    visitor.show_success(
-        [text].into_iter().chain(advice.iter().map(String::as_str)).collect::<Vec<_>>().join(" "),
-    );
+/// Formats a session duration exactly, such as `1h 30m`.
+fn duration_text(seconds: u32) -> String {
+    format!("{:#}", jiff::SignedDuration::from_secs(seconds.into()))
 }
 
-/// Reads a role's maximum session duration from the form's `hours` field, and converts it to
-/// seconds.
-fn seconds(form: &Form) -> Option<u32> {
-    form.number("hours").map(|hours| hours.saturating_mul(3600))
+/// Parses a role's maximum session duration into seconds.
+fn parse_duration(text: &str) -> Result<u32, ConsoleError> {
+    let seconds = units::span_seconds(text).ok().and_then(|seconds| u32::try_from(seconds).ok());
+    let allowed = limits::SESSION_SECONDS_DEFAULT..=limits::SESSION_SECONDS_MAX;
+    seconds.filter(|seconds| allowed.contains(seconds)).ok_or_else(|| {
+        ConsoleError::refused(
+            "Enter the longest session as a duration from 1h to 12h, such as 90m.",
+        )
+    })
+}
+
+/// Saves those of a role's settings that the visitor has changed. Returns the page to show instead
+/// if that has failed.
+async fn save(visitor: &Visitor, id: &str, form: &Form) -> Result<Option<Response>, ConsoleError> {
+    let present = visitor.api.send(GetRoleRequest { role: id.to_owned() }).await?;
+    let IamRole { trust_policy, max_session_seconds, description, .. } =
+        present.role.unwrap_or_default();
+    let mut edit = FormEdit::new(form);
+    let new_trust_policy = edit.changed_document("trust_policy", "Trust policy", &trust_policy);
+    let new_duration =
+        edit.changed("max_session", "Longest session", &duration_text(max_session_seconds));
+    let new_description = edit.changed("description", "Description", &description);
+    let check = match new_trust_policy {
+        Some(_) => PolicyCheck::of(PolicyKind::Trust, form.text("trust_policy"), form),
+        None => PolicyCheck::default(),
+    };
+    if !check.is_passed() || edit.report_conflict(visitor, "This role") {
+        return show(visitor, id.to_owned(), check).await.map(Some);
+    }
+    let replaced = [
+        new_trust_policy.is_some().then_some(trust_policy),
+        new_duration.is_some().then(|| max_session_seconds.to_string()),
+        new_description.is_some().then_some(description),
+    ];
+    let replaced = Vec::from_iter(replaced.into_iter().flatten());
+    if replaced.is_empty() {
+        visitor.show_untouched();
+        return Ok(None);
+    }
+    let saved = async {
+        let request = UpdateRoleRequest {
+            role: id.to_owned(),
+            trust_policy: new_trust_policy,
+            max_session_seconds: new_duration.as_deref().map(parse_duration).transpose()?,
+            description: new_description,
+            replaced_sha256: edit::replaced_sha256(&replaced),
+        };
+        Ok::<_, ConsoleError>(visitor.api.send(request).await?)
+    };
+    match saved.await {
+        Ok(response) => {
+            visitor.show_success("The role is changed.");
+            visitor.add_warnings(response.advice);
+            Ok(None)
+        }
+        Err(problem) => {
+            let check = PolicyCheck { problem: problem.shown()?, ..check };
+            show(visitor, id.to_owned(), check).await.map(Some)
+        }
+    }
 }
 
 /// Shows the page of a role.
@@ -201,25 +261,8 @@ pub(crate) async fn act(
     let text = |name: &str| form.text(name).to_owned();
     match form.text("action") {
         "save" => {
-            let check = PolicyCheck::of(PolicyKind::Trust, form.text("trust_policy"), &form);
-            if !check.is_passed() {
-                return show(&visitor, id, check).await;
-            }
-            let request = UpdateRoleRequest {
-                role,
-                trust_policy: Some(text("trust_policy")),
-                max_session_seconds: seconds(&form),
-                description: Some(form.trimmed("description").to_owned()),
-                ..Default::default()
-            };
-            match api.send(request).await {
-                Ok(response) => {
-                    show_success_with_advice(&visitor, "The role is changed.", &response.advice)
-                }
-                Err(status) => {
-                    let problem = ConsoleError::from(status).shown()?;
-                    return show(&visitor, id, PolicyCheck { problem, ..check }).await;
-                }
+            if let Some(page) = save(&visitor, &id, &form).await? {
+                return Ok(page);
             }
         }
         "attach-policy" => {
@@ -250,6 +293,15 @@ pub(crate) async fn act(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_session_duration_is_shown_without_rounding() {
+        assert_eq!(duration_text(5400), "1h 30m");
+        for seconds in [3600, 3601, 5400, 43_199, 43_200] {
+            assert_eq!(parse_duration(&duration_text(seconds)).unwrap(), seconds);
+        }
+        assert!(["4", "59m", "13h", ""].into_iter().all(|text| parse_duration(text).is_err()));
+    }
 
     #[test]
     fn a_new_trust_policy_names_the_account_of_its_author() {

@@ -1,18 +1,26 @@
 //! The page of one user, with its permissions and credentials.
 
+use std::time::Duration;
+
 use askama::Template;
 use axum::{
     extract::Path,
     response::{IntoResponse as _, Redirect},
 };
 use http::Uri;
-use strongroom_admin_workflows::credentials::{self, RecentRoleSessions};
+use strongroom_admin_workflows::{
+    credentials::{self, RecentRoleSessions},
+    lock_out,
+    removal::EndState,
+    results,
+};
 use strongroom_operations::Operation;
 use strongroom_wire::v1::*;
 
 use crate::{
     form::Form,
     listing::Listing,
+    notice::{NoticeTone, VisitorNotice},
     pages::review::PrincipalAccessReview,
     pages::{
         PageFrame, access::policies_without, html, key::encoded, policy_check::PolicyCheck, secret,
@@ -21,6 +29,9 @@ use crate::{
     text,
     visitor::{PostedForm, Visitor},
 };
+
+/// How long a lock-out's page waits for the search for what the user has created.
+const SEARCH_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// The console page of one user, with its permissions and credentials.
 #[derive(Template)]
@@ -142,34 +153,15 @@ pub(crate) async fn act(
             let holder = Some(detach_policy_request::Holder::Principal(principal));
             let request = DetachPolicyRequest { policy_name: text("policy"), holder };
             let result = api.send(request).await;
-            let groups = strongroom_admin_workflows::results::groups_with_policy(
-                api,
-                &id,
-                form.text("policy"),
-            )
-            .await;
-            let line = match groups.as_deref() {
-                Some([]) => "The user no longer has the policy.".to_owned(),
-                Some(groups) => format!(
-                    "The user still has the policy, through the group {}.",
-                    groups.join(" and ")
-                ),
-                None => "The policy is not attached to the user.".to_owned(),
-            };
-            visitor.report_change(result, &line);
+            if visitor.report_change(result, "The policy is detached from the user.").is_some() {
+                // The check after a removal looks only at keys, but a policy can allow more.
+                let groups = results::groups_with_policy(api, &id, form.text("policy")).await;
+                let warning =
+                    |group| format!("the user still has the policy through the group {group}");
+                visitor.add_warnings(groups.into_iter().flatten().map(warning));
+            }
         }
-        "lock-out" => {
-            let result = api.send(LockOutRequest { suspects: vec![principal] }).await;
-            let text = if result
-                .as_ref()
-                .is_ok_and(|it| it.persons.iter().any(|person| person.spared))
-            {
-                "This is you, so the user is not locked out. Its other credentials and its sessions have ended."
-            } else {
-                "The user is locked out. Its SSH certificates and what it has created stay valid: see its exposure."
-            };
-            visitor.report(result, text);
-        }
+        "lock-out" => lock_out_user(&visitor, principal).await,
         "unlock" => {
             visitor.report_change(
                 api.send(UnlockRequest { principal }).await,
@@ -215,6 +207,24 @@ pub(crate) async fn act(
     Ok(Redirect::to(&back).into_response())
 }
 
+/// Locks a user out, and warns of what that leaves valid.
+async fn lock_out_user(visitor: &Visitor, principal: String) {
+    let result = visitor.api.send(LockOutRequest { suspects: vec![principal] }).await;
+    let text = "The user is locked out. Its SSH certificates and what it has created stay valid: see its exposure.";
+    let Some(LockOutResponse { persons }) = visitor.report(result, text) else { return };
+    if let Some(spared) = persons.iter().find(|person| person.spared) {
+        let text = format!("{}.", lock_out::describe_result(spared));
+        visitor.session.set_notice(VisitorNotice::new(NoticeTone::Warning, text));
+    }
+    let mut warnings = Vec::new();
+    let search =
+        lock_out::warn_of_surviving_access(&visitor.api, &persons, text::now_ms(), &mut warnings);
+    if !matches!(tokio::time::timeout(SEARCH_TIME_MAX, Box::pin(search)).await, Ok(Ok(()))) {
+        warnings.push(lock_out::SEARCH_INCOMPLETE.to_owned());
+    }
+    visitor.add_warnings(warnings);
+}
+
 /// Handles the forms that create a token, revoke one, or revoke all of a user's credentials.
 async fn tokens(visitor: &Visitor, id: &str, form: &Form, back: &str) -> PageResult {
     let api = &visitor.api;
@@ -230,10 +240,11 @@ async fn tokens(visitor: &Visitor, id: &str, form: &Form, back: &str) -> PageRes
             );
         }
         ("revoke-all", _) => {
-            let text = "The tokens are revoked, the access keys are inactive, and the sessions have ended.";
             let revoked = credentials::revoke_all(api, &user).await;
-            let warning = revoked.as_ref().ok().and_then(credentials::RevokedCredentials::warning);
-            visitor.report(revoked, warning.as_deref().unwrap_or(text));
+            api.history().end_state = Some(EndState::NoCredentials { user: user.principal_id });
+            let revoked = visitor
+                .report(revoked, "The tokens are revoked, and the access keys are inactive.");
+            visitor.add_warnings(revoked.and_then(|revoked| revoked.warning()));
         }
         (_, None) => visitor.show_failure("Enter for how many days the token is valid."),
         (_, Some(days)) => {

@@ -79,7 +79,7 @@ pub(super) async fn run(args: SimulateArgs, session: &CommandSession) -> anyhow:
     struct SimulationView<'a> {
         /// For each simulated action, whether the policies allow it and why.
         decisions: Vec<SimulatedDecisionView<'a>>,
-        /// What the decisions leave out: lock-outs, credentials and steps.
+        /// What the decisions leave out: the key's state, lock-outs, credentials and steps.
         notes: Vec<String>,
     }
     let CommandSession { client, output, .. } = session;
@@ -104,7 +104,7 @@ pub(super) async fn run(args: SimulateArgs, session: &CommandSession) -> anyhow:
     let response = with_spinner(*output, "asking", call).await?;
     let notes = effective_access::notes_on_simulation(session, &request, &response.decisions);
     let notes = with_spinner(*output, "asking", notes).await.unwrap_or_else(|error| {
-        vec![format!("not checked: lock-outs, credentials and steps: {error:#}")]
+        vec![format!("not checked: the key's state, lock-outs, credentials and steps: {error:#}")]
     });
     let view = |decision| simulated_decision_view(decision, args.statements);
     if output.is_json() {
