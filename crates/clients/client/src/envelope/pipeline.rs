@@ -23,13 +23,16 @@ use super::{
 /// Number of chunks in memory: two at the reader, which must know whether another follows, two on
 /// threads, and two at the writer.
 const CHUNKS_IN_MEMORY: usize = 6;
+/// A chunk up to this size takes less time to encrypt or decrypt than to hand to another thread.
+const SMALL_CHUNK_BYTES_MAX: usize = 32 * 1024;
 
 /// A buffer whose chunk was encrypted or decrypted, and the range of it to write.
 type ProcessedChunk = (ChunkBuffer, Range<usize>);
 
 /// What the reading side of an envelope's pipeline passes to the writing side: a chunk that is
-/// being encrypted or decrypted, or an error.
+/// being encrypted or decrypted, a small one that is finished, or an error.
 enum PipelineItem {
+    Finished(Result<ProcessedChunk, ChunkError>),
     Chunk(JoinHandle<Result<ProcessedChunk, ChunkError>>),
     Fault(EnvelopeError),
 }
@@ -44,6 +47,8 @@ struct PipelineReader {
     key: Arc<ChunkKey>,
     /// The plaintext size of a full chunk of the envelope.
     chunk_bytes: usize,
+    /// The number of buffers so far. A short envelope needs few, and each must be wiped.
+    allocated_buffers: usize,
 }
 
 /// The pipeline's writing side, which writes the results in order and recycles the buffers.
@@ -59,11 +64,14 @@ struct PipelineWriter {
 fn new_chunk_pipeline(key: ChunkKey, chunk_bytes: usize) -> (PipelineReader, PipelineWriter) {
     let (free_tx, free_buffers_rx) = mpsc::channel(CHUNKS_IN_MEMORY);
     let (items_tx, chunks_rx) = mpsc::channel(CHUNKS_IN_MEMORY);
-    for _ in 0..CHUNKS_IN_MEMORY {
-        free_tx.try_send(ChunkBuffer::new(chunk_bytes)).expect("the queue has room for all frames");
-    }
     (
-        PipelineReader { free_buffers_rx, chunks_tx: items_tx, key: Arc::new(key), chunk_bytes },
+        PipelineReader {
+            free_buffers_rx,
+            chunks_tx: items_tx,
+            key: Arc::new(key),
+            chunk_bytes,
+            allocated_buffers: 0,
+        },
         PipelineWriter { chunks_rx, free_buffers_tx: free_tx },
     )
 }
@@ -176,6 +184,10 @@ impl PipelineReader {
     /// Returns an empty buffer for an envelope's next chunk, once the writing side has released
     /// one.
     async fn wait_for_free_buffer(&mut self) -> ChunkBuffer {
+        if self.free_buffers_rx.is_empty() && self.allocated_buffers < CHUNKS_IN_MEMORY {
+            self.allocated_buffers += 1;
+            return ChunkBuffer::new(self.chunk_bytes);
+        }
         match self.free_buffers_rx.recv().await {
             Some(frame) => frame,
             // The writing side has failed and is flushing. Its error will cancel this future.
@@ -183,7 +195,8 @@ impl PipelineReader {
         }
     }
 
-    /// Runs `work` on a buffer in a blocking thread, and queues the result for the writing side.
+    /// Runs `work` on a buffer, and queues the result for the writing side. A large chunk goes to a
+    /// blocking thread.
     async fn process(
         &self,
         mut frame: ChunkBuffer,
@@ -191,6 +204,10 @@ impl PipelineReader {
         + Send
         + 'static,
     ) {
+        if self.chunk_bytes <= SMALL_CHUNK_BYTES_MAX {
+            let outcome = work(&mut frame, &self.key).map(|range| (frame, range));
+            return self.send_to_writer(PipelineItem::Finished(outcome)).await;
+        }
         let key = Arc::clone(&self.key);
         let outcome = spawn_blocking(move || {
             let range = work(&mut frame, &key)?;
@@ -229,6 +246,7 @@ impl PipelineWriter {
         let mut written = 0;
         while let Some(item) = self.chunks_rx.recv().await {
             let (frame, range) = match item {
+                PipelineItem::Finished(outcome) => outcome?,
                 PipelineItem::Chunk(outcome) => match outcome.await {
                     Ok(done) => done?,
                     // This must be a panic: the task is cancelled only with the runtime, which
