@@ -1,4 +1,5 @@
-//! The manual `docs/security/policies.md`: each policy decides its requests in `manual_requests.md` as listed.
+//! The manual `docs/security/policies.md`: each policy decides its requests as
+//! `manual_requests.md` says.
 
 use std::{collections::BTreeMap, fs, path::Path};
 
