@@ -20,6 +20,12 @@ pub fn line(fields: impl IntoIterator<Item = impl AsRef<str>>) -> String {
     fields.join(",") + "\r\n"
 }
 
+/// Formats a time for a field, which is empty for 0.
+#[must_use]
+pub fn time(unix_ms: u64) -> String {
+    if unix_ms == 0 { String::new() } else { crate::units::time_text(unix_ms) }
+}
+
 /// Quotes a field according to RFC 4180. A leading apostrophe keeps a spreadsheet from running a
 /// caller's text as a formula.
 fn field(text: &str) -> String {

@@ -11,6 +11,9 @@ use crate::{
     },
 };
 
+/// The texts with which a condition can begin.
+const PREFIXES: [&str; 7] = ["alias=", "tag:", "state=", "spec=", "usage=", "unused=", "unrotated="];
+
 /// One condition of a search for keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyCondition {
@@ -28,6 +31,12 @@ pub enum KeyCondition {
 }
 
 impl KeyCondition {
+    /// Returns whether a search term has the form of a condition, as opposed to a word.
+    #[must_use]
+    pub fn has_known_prefix(term: &str) -> bool {
+        PREFIXES.iter().any(|prefix| term.starts_with(prefix))
+    }
+
     /// Parses a condition such as `tag:env=prod`, `state=Disabled` or `unused=90d`.
     pub fn parse(text: &str) -> Result<Self, String> {
         let (name, value) = match text.split_once('=') {
@@ -46,8 +55,8 @@ impl KeyCondition {
             "unused" => Some(Self::Unused(span_seconds(value)?)),
             "unrotated" => Some(Self::Unrotated(span_seconds(value)?)),
             _ => {
-                let names = "alias=, tag:, state=, spec=, usage=, unused= or unrotated=";
-                return Err(format!("a filter begins with {names}"));
+                let [others @ .., last] = PREFIXES;
+                return Err(format!("a filter begins with {} or {last}", others.join(", ")));
             }
         };
         condition.ok_or_else(|| format!("there is no {name} {value:?}"))

@@ -35,6 +35,19 @@ pub fn is_alias(key: &str) -> bool {
     key.starts_with("alias/") || key.contains(":alias/")
 }
 
+/// Returns the AWS KMS name of a key state in the protocol, such as `PendingDeletion`.
+#[must_use]
+pub fn key_state_name(value: i32) -> &'static str {
+    match KeyState::try_from(value) {
+        Ok(KeyState::Enabled) => "Enabled",
+        Ok(KeyState::Disabled) => "Disabled",
+        Ok(KeyState::PendingDeletion) => "PendingDeletion",
+        Ok(KeyState::PendingImport) => "PendingImport",
+        Ok(KeyState::Unavailable) => "Unavailable",
+        Ok(KeyState::Unspecified) | Err(_) => "UNKNOWN",
+    }
+}
+
 /// Returns the id of the key that already has this alias. Returns `None` if there is none, or the
 /// caller may not look it up.
 ///

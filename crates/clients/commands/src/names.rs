@@ -1,7 +1,7 @@
 //! The names of the protocol's enum values, as AWS KMS and the documentation write them.
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-pub(crate) use strongroom_admin_workflows::names::fixed_role_name;
+pub(crate) use strongroom_admin_workflows::names::{fixed_role_name, key_state_name};
 use strongroom_client::proto::{
     DataKeyPairSpec, EncapsulationAlgorithm, EncryptionAlgorithm, EpochKind, ExpirationModel,
     ImportState, KeyAgreementAlgorithm, KeyMaterialState, KeySpec, KeyState, KeyUsage,
@@ -13,18 +13,6 @@ use crate::output::CellTone;
 
 /// The name for a value from a newer server that this program does not know.
 const UNKNOWN: &str = "UNKNOWN";
-
-/// Returns the AWS KMS name of a key state in the protocol, such as `PendingDeletion`.
-pub(crate) fn key_state_name(value: i32) -> &'static str {
-    match KeyState::try_from(value) {
-        Ok(KeyState::Enabled) => "Enabled",
-        Ok(KeyState::Disabled) => "Disabled",
-        Ok(KeyState::PendingDeletion) => "PendingDeletion",
-        Ok(KeyState::PendingImport) => "PendingImport",
-        Ok(KeyState::Unavailable) => "Unavailable",
-        Ok(KeyState::Unspecified) | Err(_) => UNKNOWN,
-    }
-}
 
 /// Returns the colour in which tables show a key's state.
 pub(crate) fn key_state_tone(value: i32) -> CellTone {

@@ -270,11 +270,9 @@ pub(crate) async fn run(mut command: KeyCommand, session: CommandSession) -> any
 /// Runs `key show`: prints a key with its deleted materials, or what is known of a deleted key.
 async fn show_key(key_id: String, session: &CommandSession) -> anyhow::Result<()> {
     let CommandSession { client, output, .. } = session;
-    // Ask for deletions first. To a caller whose rights depend on tags, `DescribeKey` denies a key
-    // that is gone, and people's alerts watch for denials.
     let fetch = deleted::fetch_deletions(session, &key_id);
     let mut deletions = with_spinner(*output, "asking for the key", fetch).await?;
-    if let Some(key) = deletions.iter().find(|deletion| deletion.key_material_id.is_empty()) {
+    if let Some(key) = strongroom_admin_workflows::deleted_keys::whole_key(&deletions) {
         return deleted::print_deleted_key(*output, key, &deletions);
     }
     let call = client.describe_key(DescribeKeyRequest { key_id: key_id.clone() });

@@ -3,15 +3,16 @@
 use anyhow::ensure;
 use clap::Args;
 use serde::Serialize;
-use strongroom_admin_workflows::{csv, names::is_alias};
+use strongroom_admin_workflows::deleted_keys::{
+    self, CSV_COLUMNS, aliases_text, destruction_text, tags_text, unchecked_text, unreadable_text,
+};
 use strongroom_client::{
-    Error, limits,
+    limits,
     proto::{
-        DescribeDeletedKeyRequest, GetDestructionCertificateRequest, KeyDeletion, KeyDestruction,
+        GetDestructionCertificateRequest, KeyDeletion,
         KeyFilter, ListDeletedKeysRequest,
     },
 };
-use strongroom_operations::Reason;
 
 use crate::{
     connect::CommandSession,
@@ -27,10 +28,6 @@ use crate::{
 };
 
 const TABLE_TITLES: [&str; 6] = ["KEY ID", "MATERIAL", "DELETED", "DESTROYED", "ALIASES", "TAGS"];
-const CSV_COLUMNS: [&str; 7] =
-    ["key_id", "material_id", "aliases", "tags", "deleted", "expected_destruction", "destroyed"];
-/// Stands for aliases or tags that the caller may not read.
-const UNKNOWN: &str = "unknown";
 
 #[derive(Args)]
 #[command(after_help = "\
@@ -69,30 +66,12 @@ pub(super) async fn print_certificate(
     session.output.json(&CertificateView { certificate, verifier_key })
 }
 
-/// Fetches the deletions of a key and of its materials, oldest first. There are none for an alias, for
-/// a key that the caller may not describe, and in a cluster that keeps no records yet.
+/// Fetches the deletions of a key and of its materials, oldest first.
 pub(super) async fn fetch_deletions(
     session: &CommandSession,
     key_id: &str,
-) -> Result<Vec<KeyDeletion>, Error> {
-    if is_alias(key_id) {
-        return Ok(Vec::new());
-    }
-    let request = DescribeDeletedKeyRequest { key_id: key_id.to_owned() };
-    let response = match crate::workflows::look_up(&session.client, request).await {
-        Ok(response) => response.unwrap_or_default(),
-        Err(error) => {
-            // `DescribeKey` follows, and reports a key that is missing or malformed.
-            let is_harmless = matches!(
-                Reason::of(error.reason()),
-                Reason::KeyNotFound
-                    | Reason::InvalidArgument
-                    | Reason::MemberTooOld
-                    | Reason::Unimplemented
-            );
-            return if is_harmless { Ok(Vec::new()) } else { Err(error) };
-        }
-    };
+) -> anyhow::Result<Vec<KeyDeletion>> {
+    let response = deleted_keys::look_up_deletions(session, key_id).await?;
     if response.truncated {
         eprintln!("note: some deletions are left out: see `strongroom key list --deleted KEY-ID`");
     }
@@ -152,7 +131,7 @@ pub(super) fn deletion_rows(deletions: &[KeyDeletion]) -> Vec<(&'static str, Str
             id => format!("material {id} of version {}", deletion.key_version),
         };
         rows.push(("deleted", format!("{}: {what}", time_text(deletion.deleted_ms))));
-        rows.push(("destroyed", destruction_text(deletion)));
+        rows.push(("destroyed", destruction_text(deletion, time_text)));
         if !deletion.obstacle.is_empty() {
             rows.push(("held up", deletion.obstacle.clone()));
         }
@@ -161,46 +140,6 @@ pub(super) fn deletion_rows(deletions: &[KeyDeletion]) -> Vec<(&'static str, Str
         );
     }
     rows
-}
-
-fn destruction_text(deletion: &KeyDeletion) -> String {
-    let expected = time_text(deletion.expected_destruction_ms);
-    match (&deletion.destruction, deletion.expected_destruction_ms, deletion.postponed_from_ms) {
-        (Some(destruction), ..) => time_text(destruction.destroyed_ms),
-        (None, 0, _) => "not yet, and no date is known".to_owned(),
-        (None, _, 0) => format!("not yet, expected by {expected}"),
-        (None, _, earlier) => {
-            format!("not yet, expected by {expected} (postponed from {})", time_text(earlier))
-        }
-    }
-}
-
-/// Describes the copies that may still have destroyed material.
-fn unchecked_text(destruction: &KeyDestruction) -> String {
-    format!(
-        "manual backups: {}, earlier backup locations: {}, other regions: {}{}",
-        destruction.manual_backups,
-        destruction.earlier_locations,
-        destruction.other_regions,
-        if destruction.uncounted_copies {
-            ", and copies from before an upgrade or a restore"
-        } else {
-            ""
-        },
-    )
-}
-
-fn aliases_text(deletion: &KeyDeletion) -> String {
-    let names = deletion.alias_names.iter().map(String::as_str);
-    Vec::from_iter(names.chain(deletion.aliases_hidden.then_some(UNKNOWN))).join(", ")
-}
-
-fn tags_text(deletion: &KeyDeletion) -> String {
-    if deletion.tags_hidden {
-        return UNKNOWN.to_owned();
-    }
-    let pairs = deletion.tags.iter().map(|tag| format!("{}={}", tag.tag_key, tag.tag_value));
-    Vec::from_iter(pairs).join(", ")
 }
 
 /// Runs `strongroom key list --deleted`: prints all deletions that match, page by page.
@@ -223,7 +162,7 @@ pub(super) async fn list(
             &page.deletions,
             DeletionView::from,
             |deletion| table_texts(deletion).map(|text| output.cell(text, CellTone::Plain)),
-            |deletion| csv::line(csv_fields(deletion)),
+            deleted_keys::csv_line,
         )?;
         if page.next_marker.is_empty() {
             break;
@@ -231,10 +170,7 @@ pub(super) async fn list(
         request.marker = page.next_marker;
     }
     list.finish_with(&serde_json::json!({ "unchecked": unchecked }))?;
-    ensure!(
-        unchecked == 0,
-        "the list may be incomplete: you may not read {unchecked} deletions, or their tags or aliases"
-    );
+    ensure!(unchecked == 0, "the list may be incomplete: {}", unreadable_text(unchecked));
     Ok(())
 }
 
@@ -247,22 +183,9 @@ fn table_texts(deletion: &KeyDeletion) -> [String; TABLE_TITLES.len()] {
         deletion.key_id.clone(),
         material,
         time_text(deletion.deleted_ms),
-        destruction_text(deletion),
+        destruction_text(deletion, time_text),
         aliases_text(deletion),
         tags_text(deletion),
-    ]
-}
-
-fn csv_fields(deletion: &KeyDeletion) -> [String; CSV_COLUMNS.len()] {
-    let date = |unix_ms: u64| if unix_ms == 0 { String::new() } else { time_text(unix_ms) };
-    [
-        deletion.key_id.clone(),
-        deletion.key_material_id.clone(),
-        aliases_text(deletion),
-        tags_text(deletion),
-        date(deletion.deleted_ms),
-        date(deletion.expected_destruction_ms),
-        date(deletion.destruction.as_ref().map_or(0, |destruction| destruction.destroyed_ms)),
     ]
 }
 

@@ -6,12 +6,12 @@ use anyhow::{anyhow, ensure};
 use clap::Args;
 use serde::Serialize;
 use strongroom_admin_workflows::{
-    csv,
+    inventory::CSV_COLUMNS,
     key_search::{self, KeyCondition, UncheckedKeys},
 };
 use strongroom_client::{limits, proto::ListKeysRequest};
 
-use self::columns::{CSV_COLUMNS, KeyRow, TABLE_TITLES};
+use self::columns::{KeyRow, TABLE_TITLES};
 use crate::{
     connect::CommandSession,
     output::{
@@ -126,7 +126,7 @@ pub(super) async fn run(args: ListArgs, session: &CommandSession) -> anyhow::Res
             &rows,
             KeyRow::json,
             |row| row.cells(*output, column_count, now_ms),
-            |row| csv::line(row.csv_fields(now_ms)),
+            |row| row.key.csv_line(now_ms),
         )?;
         request.marker = page.next_marker;
         if request.marker.is_empty() || request.limit == 0 {

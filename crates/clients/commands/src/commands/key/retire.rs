@@ -5,10 +5,8 @@ use std::io::{self, IsTerminal as _};
 use anyhow::{Context as _, ensure};
 use clap::Args;
 use serde::Serialize;
-use strongroom_client::{
-    limits,
-    proto::{IncludeKeyMaterial, KeyRotation, ListKeyRotationsRequest, RetireKeyVersionsRequest},
-};
+use strongroom_admin_workflows::key_versions::{RECENT_USE_DAYS, RetirementEffect, list_request};
+use strongroom_client::proto::{KeyRotation, RetireKeyVersionsRequest};
 
 use crate::{
     connect::CommandSession,
@@ -17,9 +15,6 @@ use crate::{
     times::{time_text, unix_ms},
     workflows::all_pages,
 };
-
-/// A version that was used within this many days may still be needed.
-const RECENT_USE_DAYS: u64 = 30;
 
 #[derive(Args)]
 #[command(after_help = "\
@@ -52,7 +47,7 @@ struct RetirementView<'a> {
 /// Shows the last use of each version that is about to be retired, and then retires it.
 pub(super) async fn run(args: RetireArgs, session: &CommandSession) -> anyhow::Result<()> {
     let output = session.output;
-    let versions = list_versions(session, &args.key_id).await?;
+    let versions = all_pages(session, "listing versions", list_request(&args.key_id)).await?;
     let current = versions.iter().find(|version| version.current);
     let current = current.context("the key has no material yet")?;
     ensure!(
@@ -67,14 +62,10 @@ pub(super) async fn run(args: RetireArgs, session: &CommandSession) -> anyhow::R
         "the current version, {}, can't be retired: run `strongroom key rotate` first",
         current.key_version
     );
-    let newly_retired: Vec<_> = versions
-        .iter()
-        .filter(|version| !version.retired && version.key_version < lowest)
-        .collect();
-    let last_uses = Vec::from_iter(newly_retired.iter().map(|version| last_use_line(version)));
+    let effect = RetirementEffect::of(&versions, lowest);
+    let last_uses = Vec::from_iter(effect.retired.iter().map(last_use_line));
     last_uses.iter().for_each(|line| eprintln!("{line}"));
-    let now_ms = unix_ms();
-    let is_in_use = newly_retired.iter().any(|version| was_used_recently(version, now_ms));
+    let is_in_use = effect.retires_version_in_use(unix_ms());
     // A script is not asked: it has just re-encrypted its data, which counts as a use.
     if is_in_use && !args.yes && io::stdin().is_terminal() {
         let question = format!(
@@ -96,9 +87,7 @@ pub(super) async fn run(args: RetireArgs, session: &CommandSession) -> anyhow::R
     } else {
         output.print_text(format!("{arn} no longer decrypts with versions before {lowest}"))?;
     }
-    for version in
-        versions.iter().filter(|version| version.retired && version.key_version >= lowest)
-    {
+    for version in &effect.brought_back {
         eprintln!("Version {} was retired, and decrypts again.", version.key_version);
     }
     let in_force = versions.iter().filter(|version| !version.retired);
@@ -112,20 +101,6 @@ pub(super) async fn run(args: RetireArgs, session: &CommandSession) -> anyhow::R
         );
     }
     Ok(())
-}
-
-async fn list_versions(session: &CommandSession, key_id: &str) -> anyhow::Result<Vec<KeyRotation>> {
-    let request = ListKeyRotationsRequest {
-        key_id: key_id.to_owned(),
-        include_key_material: IncludeKeyMaterial::AllKeyMaterial.into(),
-        limit: limits::ROTATIONS_PAGE_MAX.try_into().expect("a page is small"),
-        marker: String::new(),
-    };
-    all_pages(session, "listing versions", request).await
-}
-
-fn was_used_recently(version: &KeyRotation, now_ms: u64) -> bool {
-    now_ms.saturating_sub(version.last_used_ms) < RECENT_USE_DAYS * 86_400_000
 }
 
 fn last_use_line(version: &KeyRotation) -> String {
