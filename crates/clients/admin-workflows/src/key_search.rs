@@ -12,7 +12,8 @@ use crate::{
 };
 
 /// The texts with which a condition can begin.
-const PREFIXES: [&str; 7] = ["alias=", "tag:", "state=", "spec=", "usage=", "unused=", "unrotated="];
+const PREFIXES: [&str; 7] =
+    ["alias=", "tag:", "state=", "spec=", "usage=", "unused=", "unrotated="];
 
 /// One condition of a search for keys.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -30,7 +30,8 @@ pub struct RetirementEffect {
 impl RetirementEffect {
     #[must_use]
     pub fn of(versions: &[KeyRotation], lowest: u32) -> Self {
-        let changed = versions.iter().filter(|version| version.retired != (version.key_version < lowest));
+        let changed =
+            versions.iter().filter(|version| version.retired != (version.key_version < lowest));
         let (brought_back, retired) = changed.cloned().partition(|version| version.retired);
         Self { retired, brought_back }
     }
@@ -38,7 +39,8 @@ impl RetirementEffect {
     /// Returns whether a version that is about to be retired was used in the last [`RECENT_USE_DAYS`].
     #[must_use]
     pub fn retires_version_in_use(&self, now_ms: u64) -> bool {
-        let mut idle_ms = self.retired.iter().map(|version| now_ms.saturating_sub(version.last_used_ms));
+        let mut idle_ms =
+            self.retired.iter().map(|version| now_ms.saturating_sub(version.last_used_ms));
         idle_ms.any(|idle_ms| idle_ms < RECENT_USE_DAYS * 86_400_000)
     }
 }

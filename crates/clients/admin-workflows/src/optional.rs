@@ -79,6 +79,7 @@ pub fn question_about<R: Rpc>(request: &R) -> Option<CheckOwnRightsRequest> {
     }
     copy!(key_id: DescribeDeletedKeyRequest.key_id,
         DescribeKeyRequest.key_id, GetKeyLastUsageRequest.key_id, GetKeyPolicyRequest.key_id,
+        GetPublicKeyRequest.key_id,
         GetKeyRotationStatusRequest.key_id, ListChangesRequest.key_id, ListGrantsRequest.key_id,
         ListKeyRotationsRequest.key_id, ListKeyUsersRequest.key_id, ListResourceTagsRequest.key_id,
         ListAliasesRequest.key_id, SimulatePrincipalPolicyRequest.key_id);

@@ -29,7 +29,7 @@ export const one = (selector, type, root = document) => {
 export const messageOf = (error) => (error instanceof Error ? error.message : String(error));
 
 /**
- * Shows a message at the top of the page, and has screen readers announce it.
+ * Shows a message at the top of the window, and has screen readers announce it.
  * @param {string} text
  */
 export const say = (text, isProblem = false) => {
@@ -75,6 +75,41 @@ if (matchMedia("(max-width: 45rem)").matches) {
     filters.open = all("[name]", Element, filters).some((field) => query.get(field.getAttribute("name") ?? ""));
   }
 }
+
+// On a phone, the style sheet stacks the cells of a row, so each cell needs the title of its column.
+const labelCells = () => {
+  for (const table of all("table:not(.events, .stacked):has(thead th:nth-child(3))", HTMLTableElement)) {
+    const titles = all("thead th", HTMLElement, table).map((heading) => heading.textContent.trim());
+    for (const row of table.querySelectorAll("tbody tr")) {
+      [...row.children].forEach((cell, column) => {
+        if (cell.hasAttribute("colspan")) return;
+        cell.classList.toggle("blank", !cell.textContent.trim() && !cell.querySelector("input, meter, progress"));
+        // The first cell names the row, unless it is only a number. Buttons name themselves.
+        const isObvious = column === 0 ? !/^\d+( |$)/.test(cell.textContent) : titles[column] === "Actions";
+        if (!isObvious) cell.setAttribute("data-label", titles[column] ?? "");
+      });
+    }
+    table.classList.add("stacked");
+  }
+};
+labelCells();
+new MutationObserver(labelCells).observe(document.body, { childList: true, subtree: true });
+
+// A new page begins at its top, or at an anchor that the form's address had. Its result may be elsewhere.
+const showResult = () => {
+  const last = all("[data-result]", HTMLElement).at(-1);
+  if (!last && !new URLSearchParams(location.search).has("result")) return;
+  const result = document.querySelector("main [role=alert]") ?? last ?? document.querySelector("main [role=status]:not([hidden])");
+  if (!(result instanceof HTMLElement)) return;
+  const { top, height } = result.getBoundingClientRect();
+  if (top >= 0 && top + Math.min(height, 200) <= innerHeight) return;
+  if (!result.hasAttribute("tabindex")) result.tabIndex = -1;
+  result.focus({ preventScroll: true });
+  result.scrollIntoView();
+};
+// After Back or Reload, the browser returns to where its user was.
+const [navigation] = performance.getEntriesByType("navigation");
+if (navigation instanceof PerformanceNavigationTiming && navigation.type === "navigate") addEventListener("load", showResult);
 
 // Choices have no pages, because a page would forget what is ticked on the others.
 for (const field of all("[data-narrows]", HTMLInputElement)) {

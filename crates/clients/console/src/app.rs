@@ -291,11 +291,23 @@ fn build_router(app: ConsoleState) -> Router {
             get(ceremony::back).post(ceremony::share).options(ceremony::preflight),
         )
         .route("/console/keys", get(keys::page))
+        .route("/console/keys.csv", get(keys::export::keys))
+        .route("/console/keys/deleted", get(keys::deleted::list))
+        .route("/console/keys/deleted.csv", get(keys::export::deletions))
         .route("/console/keys/new", get(create_key::page).post(create_key::step))
         .route("/console/keys/kmip", get(kmip::page).post(kmip::act))
         .route("/console/keys/services", get(keys::services).post(keys::create_service_key))
         .route("/console/keys/{id}", get(key::page).post(key::act))
         .route("/console/keys/{id}/delete", get(deletion::page).post(deletion::schedule))
+        .route("/console/keys/{id}/certificate", get(keys::deleted::certificate))
+        .route(
+            "/console/keys/{id}/delete-material",
+            get(deletion::page).post(deletion::delete_material),
+        )
+        .route(
+            "/console/keys/{id}/retire",
+            get(key::retirement::page).post(key::retirement::confirm),
+        )
         .route("/console/keys/{id}/disable", get(deletion::page))
         .route("/console/keys/{id}/import", get(import::page).post(import::import))
         .route("/console/changes", get(changes::page))

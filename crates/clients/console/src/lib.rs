@@ -10,6 +10,7 @@
 //! | `api` | calls to the node's services |
 //! | `session`, `visitor` | who is signed in, and what each request must prove |
 //! | `reload`, `transient_store` | temporary storage, so that Reload, Back and an expired session lose nothing |
+//! | `download` | lists that are sent as CSV while they are read |
 //! | `edit` | forms that replace stored values, and overwrite no change of others |
 //! | `notice`, `aftermath` | what came of a form, including the check after a removal of access |
 //! | `headers` | the security headers of every page |
@@ -25,6 +26,7 @@ mod aftermath;
 mod api;
 mod app;
 mod assets;
+mod download;
 mod edit;
 mod examples;
 mod form;

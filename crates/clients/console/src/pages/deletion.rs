@@ -1,19 +1,22 @@
-//! The confirmation page for disabling a key or scheduling its deletion, which shows its recent key
-//! operations.
+//! The confirmation page for disabling a key, scheduling its deletion, or deleting its imported
+//! material. It shows the key's recent key operations.
 
 use askama::Template;
-use axum::{
-    extract::Path,
-    response::{IntoResponse as _, Redirect},
-};
+use axum::extract::Path;
 use strongroom_admin_workflows::names::Aliases;
+use strongroom_operations::Operation;
 use strongroom_wire::v1::{
-    DescribeKeyRequest, EventFilter, GetKeyLastUsageRequest, KeyLastUsage, KeyMetadata,
-    ListEventsRequest, ScheduleKeyDeletionRequest,
+    DeleteImportedKeyMaterialRequest, EventFilter, GetKeyLastUsageRequest, KeyLastUsage,
+    KeyMetadata, KeyState, ListEventsRequest, ScheduleKeyDeletionRequest,
 };
 
 use crate::{
-    pages::{PageFrame, audit::AuditEventRow, html},
+    pages::{
+        PageFrame,
+        audit::AuditEventRow,
+        html,
+        key::{describe, redirect_to_tab},
+    },
     problem::{ConsoleError, PageResult},
     text,
     visitor::{PostedForm, Visitor},
@@ -34,18 +37,34 @@ struct KeyDeletionPage {
     last: Result<Option<KeyLastUsage>, String>,
     /// The key's most recent key operations, which show whether it is still in use.
     uses: Vec<AuditEventRow>,
-    /// The error message to show if the deletion could not be scheduled, or empty.
-    problem: String,
     /// The key's alias and id.
     label: String,
-    /// Whether the page confirms disabling the key rather than deleting it.
-    only_disables: bool,
+    /// The operation that the page confirms.
+    operation: Operation,
+    /// The id of the imported material to delete, or empty for the current one.
+    material: String,
 }
 
-/// Renders the confirmation page for disabling or deleting a key, with its recent key operations.
-async fn show(visitor: &Visitor, id: String, problem: String) -> PageResult {
+impl KeyDeletionPage {
+    fn disables(&self) -> bool {
+        self.operation == Operation::DisableKey
+    }
+
+    /// Returns the id of the material to delete. The form always names it, because a rotation can
+    /// change which one is current.
+    fn material_id(&self) -> &str {
+        if self.material.is_empty() { &self.key.current_key_material_id } else { &self.material }
+    }
+
+    fn deletes_material(&self) -> bool {
+        self.operation == Operation::DeleteImportedKeyMaterial
+    }
+}
+
+/// Shows the confirmation of the operation that the path names, with the key's recent key operations.
+pub(crate) async fn page(visitor: Visitor, Path(id): Path<String>) -> PageResult {
     let api = &visitor.api;
-    let key = api.send(DescribeKeyRequest { key_id: id }).await?.key_metadata.unwrap_or_default();
+    let key = describe(&visitor, &id).await?;
     let key_id = key.key_id.clone();
     let last = match api.send(GetKeyLastUsageRequest { key_id: key_id.clone() }).await {
         Ok(response) => Ok(response.key_last_usage.filter(|last| last.timestamp_ms > 0)),
@@ -61,20 +80,29 @@ async fn show(visitor: &Visitor, id: String, problem: String) -> PageResult {
     };
     let uses = api.send(request).await.map(|response| response.events).unwrap_or_default();
     let page = KeyDeletionPage {
-        frame: PageFrame::of(visitor),
+        frame: PageFrame::for_key(&visitor, &key.key_id).await,
         label: Aliases::of(api, [key.key_id.clone()].into()).await.label(&key.key_id),
-        only_disables: visitor.path.ends_with("/disable"),
+        operation: match visitor.path.rsplit('/').next() {
+            Some("disable") => Operation::DisableKey,
+            Some("delete-material") => Operation::DeleteImportedKeyMaterial,
+            _ => Operation::ScheduleKeyDeletion,
+        },
+        material: requested_material(&visitor)?,
         last,
         uses: AuditEventRow::all(api, uses).await,
         key,
-        problem,
     };
     Ok(html(&page)?)
 }
 
-/// Shows the form for disabling or for deleting the key, depending on the path.
-pub(crate) async fn page(visitor: Visitor, Path(id): Path<String>) -> PageResult {
-    show(&visitor, id, String::new()).await
+/// Returns the material id in the page's address, which the page also prints in a command.
+fn requested_material(visitor: &Visitor) -> Result<String, ConsoleError> {
+    let material = visitor.query.text("material");
+    if material.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        Ok(material.to_owned())
+    } else {
+        Err(ConsoleError::not_found("there is no such material"))
+    }
 }
 
 /// Schedules the deletion of the key.
@@ -83,16 +111,15 @@ pub(crate) async fn schedule(
     PostedForm { visitor, form }: PostedForm,
 ) -> PageResult {
     if !form.has("sure") {
-        let problem = "Tick the box: without this key, nobody can decrypt its data.";
-        return show(&visitor, id, problem.to_owned()).await;
+        visitor.show_failure("Tick the box: without this key, nobody can decrypt its data.");
+        return page(visitor, Path(id)).await;
     }
-    let Some(days) = form.number("days") else {
-        return show(&visitor, id, "Enter a waiting period of 7 to 30 days.".to_owned()).await;
+    let Some(days) = form.number("days").filter(|days| *days > 0) else {
+        visitor.show_failure("Enter a waiting period of 7 to 30 days.");
+        return page(visitor, Path(id)).await;
     };
-    if let Some(page) = visitor.require_recent_sign_in(
-        &form,
-        &format!("schedule the deletion of the key {id} in {days} days"),
-    ) {
+    let intent = format!("schedule the deletion of the key {id} in {days} days");
+    if let Some(page) = visitor.require_recent_sign_in(&form, &intent) {
         return page;
     }
     let request = ScheduleKeyDeletionRequest {
@@ -100,14 +127,32 @@ pub(crate) async fn schedule(
         pending_window_in_days: days,
         ..<_>::default()
     };
-    match visitor.api.send(request).await {
-        Ok(response) => {
-            let due = text::time(response.deletion_date_ms);
-            visitor.show_success(format!(
-                "The key will be deleted on {due} UTC. Until then you can cancel that."
-            ));
-            Ok(Redirect::to(&format!("/console/keys/{id}")).into_response())
-        }
-        Err(status) => show(&visitor, id, ConsoleError::from(status).text()).await,
+    let result = visitor.api.send(request).await;
+    let due = text::time(result.as_ref().map_or(0, |response| response.deletion_date_ms));
+    let done = format!("The key will be deleted on {due} UTC. Until then you can cancel that.");
+    match visitor.report(result, &done) {
+        Some(_) => Ok(redirect_to_tab(&id, "configuration")),
+        None => page(visitor, Path(id)).await,
     }
+}
+
+/// Deletes one imported material of the key.
+pub(crate) async fn delete_material(
+    Path(id): Path<String>,
+    PostedForm { visitor, form }: PostedForm,
+) -> PageResult {
+    let intent = format!("delete imported material of the key {id}");
+    if let Some(page) = visitor.require_recent_sign_in(&form, &intent) {
+        return page;
+    }
+    let key_material_id = form.text("material").to_owned();
+    let request = DeleteImportedKeyMaterialRequest { key_id: id.clone(), key_material_id };
+    let result = visitor.api.send(request).await;
+    // The key keeps working if the material was only waiting for a rotation.
+    let consequence = match describe(&visitor, &id).await.map(|key| key.key_state()) {
+        Ok(KeyState::PendingImport) => " The key works again after you import the same material.",
+        _ => "",
+    };
+    visitor.report(result, &format!("The material is deleted.{consequence}"));
+    Ok(redirect_to_tab(&id, "versions"))
 }

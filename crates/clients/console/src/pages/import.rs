@@ -4,26 +4,28 @@
 mod openssl;
 
 use askama::Template;
-use axum::{
-    extract::Path,
-    response::{IntoResponse as _, Redirect},
-};
+use axum::extract::Path;
 use data_encoding::BASE64;
 use jiff::{Timestamp, civil::Date, tz::TimeZone};
+use strongroom_base::limits;
 use strongroom_files::{digits, pem};
 use strongroom_wire::v1::{
-    DeleteImportedKeyMaterialRequest, DescribeKeyRequest, ExpirationModel,
-    GetParametersForImportRequest, GetParametersForImportResponse, ImportKeyMaterialRequest,
-    KeyMetadata, KeySpec, WrappingAlgorithm,
+    ExpirationModel, GetParametersForImportRequest, GetParametersForImportResponse,
+    ImportKeyMaterialRequest, ImportType, KeyMetadata, KeySpec, KeyState, WrappingAlgorithm,
 };
 
 use crate::{
     form::Form,
-    pages::{PageFrame, html},
-    problem::{ConsoleError, PageResult},
+    pages::{
+        PageFrame, html,
+        key::{describe, redirect_to_tab},
+    },
+    problem::PageResult,
     text,
     visitor::{PostedForm, Visitor},
 };
+
+const DAY_MS: u64 = 86_400_000;
 
 /// The console page for importing key material into a key.
 #[derive(Template)]
@@ -35,8 +37,8 @@ struct ImportPage {
     key: KeyMetadata,
     /// The wrapping key and import token, once they have been requested.
     wrapping: Option<ImportWrappingKey>,
-    /// The error message to show if the import of key material failed, or empty.
-    problem: String,
+    /// Whether the material is for the next rotation, as opposed to one that the key needs or has.
+    is_new: bool,
 }
 
 /// The public key with which key material is wrapped for import, and its import token, as the
@@ -81,78 +83,86 @@ impl ImportPage {
     fn create_command(&self) -> String {
         openssl::create_command(text::key_spec(self.key.key_spec))
     }
+
+    /// Returns `true` if only material that the key has had before is accepted.
+    fn is_reimport(&self) -> bool {
+        !self.is_new && !self.key.current_key_material_id.is_empty()
+    }
+
+    /// Returns the day at whose end the key's material expires, so that importing it again does not
+    /// lift the expiry unnoticed. Empty if there is none.
+    fn present_expiry(&self) -> String {
+        if self.is_reimport() && self.key.valid_to_ms > 0 {
+            text::date(self.key.valid_to_ms - 1)
+        } else {
+            String::new()
+        }
+    }
+
+    /// Returns the last day whose end the cluster accepts as an expiry.
+    fn latest_expiry() -> String {
+        text::date(text::now_ms() + u64::from(limits::IMPORTED_DAYS_MAX - 1) * DAY_MS)
+    }
+}
+
+/// Returns `true` if a form or an address is about material for the key's next rotation.
+fn is_new(form: &Form) -> bool {
+    form.text("material") == "new"
 }
 
 /// Renders the page for importing key material, with the wrapping key if it has been requested.
 async fn show(
     visitor: &Visitor,
-    id: String,
+    id: &str,
     wrapping: Option<ImportWrappingKey>,
-    problem: String,
+    is_new: bool,
 ) -> PageResult {
-    let described = visitor.api.send(DescribeKeyRequest { key_id: id }).await?;
-    let key = described.key_metadata.unwrap_or_default();
-    Ok(html(&ImportPage { frame: PageFrame::of(visitor), key, wrapping, problem })?)
+    let key = describe(visitor, id).await?;
+    let frame = PageFrame::for_key(visitor, &key.key_id).await;
+    Ok(html(&ImportPage { frame, key, wrapping, is_new })?)
 }
 
 /// Shows the first step of the import.
 pub(crate) async fn page(visitor: Visitor, Path(id): Path<String>) -> PageResult {
-    show(&visitor, id, None, String::new()).await
+    show(&visitor, &id, None, is_new(&visitor.query)).await
 }
 
-/// Handles the import forms: requests a wrapping key, imports material, or deletes it.
+/// Handles the import forms: requests a wrapping key, or imports material.
 pub(crate) async fn import(
     Path(id): Path<String>,
     PostedForm { visitor, form }: PostedForm,
 ) -> PageResult {
-    match form.text("action") {
-        "parameters" => {
-            let request = GetParametersForImportRequest {
-                key_id: id.clone(),
-                wrapping_algorithm: WrappingAlgorithm::RsaAesKeyWrapSha256.into(),
-                wrapping_key_spec: KeySpec::Rsa3072.into(),
-            };
-            match visitor.api.send(request).await {
-                Ok(response) => {
-                    show(&visitor, id, Some(ImportWrappingKey::new(&response)), String::new()).await
-                }
-                Err(status) => show(&visitor, id, None, ConsoleError::from(status).text()).await,
-            }
-        }
-        "delete" => {
-            let path = format!("/console/keys/{id}");
-            if let Some(page) =
-                visitor.require_recent_sign_in(&form, "delete the material of this key")
-            {
-                return page;
-            }
-            let request = DeleteImportedKeyMaterialRequest { key_id: id, ..Default::default() };
-            let text = "The material is deleted. The key works again after you import the same.";
-            visitor.report(visitor.api.send(request).await, text);
-            Ok(Redirect::to(&path).into_response())
-        }
-        _ => take(&visitor, id, &form).await,
+    if form.text("action") != "parameters" {
+        return take(&visitor, &id, &form).await;
     }
+    let request = GetParametersForImportRequest {
+        key_id: id.clone(),
+        wrapping_algorithm: WrappingAlgorithm::RsaAesKeyWrapSha256.into(),
+        wrapping_key_spec: KeySpec::Rsa3072.into(),
+    };
+    let parameters = visitor.report(visitor.api.send(request).await, "Here is a wrapping key.");
+    show(&visitor, &id, parameters.as_ref().map(ImportWrappingKey::new), is_new(&form)).await
 }
 
 /// Imports the wrapped key material in `form`.
-async fn take(visitor: &Visitor, id: String, form: &Form) -> PageResult {
-    let request = match request(id.clone(), form) {
-        Ok(request) => request,
-        Err(problem) => {
-            return show(visitor, id, ImportWrappingKey::read(form), problem.to_owned()).await;
+async fn take(visitor: &Visitor, id: &str, form: &Form) -> PageResult {
+    match request(id.to_owned(), form) {
+        Ok(request) => {
+            let result = visitor.api.send(request).await;
+            let next_step = match describe(visitor, id).await.map(|key| key.key_state()) {
+                _ if is_new(form) => ". It encrypts with it after you rotate the key",
+                Ok(KeyState::Enabled) => ", and can be used",
+                Ok(KeyState::Disabled) => ", but is disabled",
+                Ok(KeyState::PendingImport) => ", but still lacks that of another version",
+                _ => "",
+            };
+            if visitor.report(result, &format!("The key has the material{next_step}.")).is_some() {
+                return Ok(redirect_to_tab(id, "versions"));
+            }
         }
-    };
-    match visitor.api.send(request).await {
-        Ok(_) => {
-            visitor.show_success("The key has the material, and can be used.");
-            Ok(Redirect::to(&format!("/console/keys/{id}")).into_response())
-        }
-        Err(status) => {
-            show(visitor, id, ImportWrappingKey::read(form), ConsoleError::from(status).text())
-                .await
-        }
+        Err(problem) => visitor.show_failure(problem),
     }
+    show(visitor, id, ImportWrappingKey::read(form), is_new(form)).await
 }
 
 /// Builds the `ImportKeyMaterial` request from the console's form, or returns a message about an
@@ -166,6 +176,8 @@ fn request(key_id: String, form: &Form) -> Result<ImportKeyMaterialRequest, &'st
         0 => ExpirationModel::KeyMaterialDoesNotExpire,
         _ => ExpirationModel::KeyMaterialExpires,
     };
+    let import_type =
+        if is_new(form) { ImportType::NewKeyMaterial } else { ImportType::Unspecified };
     let wrapped = digits::base64(form.text("wrapped"));
     let wrapped = wrapped.map(|bytes| bytes.to_vec()).filter(|bytes| !bytes.is_empty());
     Ok(ImportKeyMaterialRequest {
@@ -175,6 +187,7 @@ fn request(key_id: String, form: &Form) -> Result<ImportKeyMaterialRequest, &'st
             .ok_or("Choose a file with the material, or paste the encrypted material in base64.")?,
         valid_to_ms,
         expiration_model: model.into(),
+        import_type: import_type.into(),
         ..Default::default()
     })
 }

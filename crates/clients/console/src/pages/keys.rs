@@ -3,6 +3,8 @@
 //! Keys that fit on one page are sorted by alias. Otherwise pages follow the order of key ids, so
 //! that a page costs the same with a million keys. Sorting by a column reads all keys that match.
 
+pub(crate) mod deleted;
+pub(crate) mod export;
 mod order;
 mod query;
 mod row;

@@ -58,21 +58,27 @@ pub(crate) async fn page(visitor: Visitor, uri: Uri) -> PageResult {
     })?)
 }
 
-/// Disables or enables an object, or cancels its deletion.
+/// Disables or enables an object, or schedules or cancels its deletion.
 pub(crate) async fn act(PostedForm { visitor, form }: PostedForm) -> PageResult {
     let (change, done) = match form.text("action") {
         "disable" => (KmipChange::Disable, "The object is disabled."),
         "enable" => (KmipChange::Enable, "The object is enabled."),
+        "schedule-deletion" => (
+            KmipChange::ScheduleDeletion,
+            "The object is hidden from its client, and will be deleted in 30 days.",
+        ),
         "cancel-deletion" => (
             KmipChange::CancelDeletion,
             "The object will not be deleted. It is disabled until you enable it.",
         ),
         _ => return Err(ConsoleError::refused("There is no such action.")),
     };
-    if change == KmipChange::Enable
-        && let Some(page) = visitor.require_recent_sign_in(&form, "enable this KMIP object")
-    {
-        return page;
+    if matches!(change, KmipChange::Enable | KmipChange::ScheduleDeletion) {
+        let verb = if change == KmipChange::Enable { "enable" } else { "schedule the deletion of" };
+        let intent = format!("{verb} the KMIP object {}", form.text("object"));
+        if let Some(page) = visitor.require_recent_sign_in(&form, &intent) {
+            return page;
+        }
     }
     let user = form.text("user");
     let request = UpdateKmipObjectRequest {

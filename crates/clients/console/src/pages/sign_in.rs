@@ -30,6 +30,8 @@ struct SignInPage<'a> {
     problem: &'a str,
     /// The name of the identity provider, or empty if there is none.
     provider: &'a str,
+    /// Whether `strongroom dev` runs the node.
+    is_development: bool,
 }
 
 /// Returns `requested` if it is a path of this console, and otherwise the overview's path. This
@@ -49,7 +51,14 @@ fn show(app: &ConsoleState, next: &str, problem: &str) -> PageResult {
         return Ok(Redirect::to(CEREMONY_PATH).into_response());
     }
     let provider = app.provider().map_or("", |provider| &provider.name);
-    Ok(html(&SignInPage { node: &node.name, next: next_page(next), problem, provider })?)
+    let is_development = app.is_development();
+    Ok(html(&SignInPage {
+        node: &node.name,
+        next: next_page(next),
+        problem,
+        provider,
+        is_development,
+    })?)
 }
 
 /// Shows the sign-in form.

@@ -8,10 +8,7 @@ use strongroom_admin_workflows::deleted_keys::{
 };
 use strongroom_client::{
     limits,
-    proto::{
-        GetDestructionCertificateRequest, KeyDeletion,
-        KeyFilter, ListDeletedKeysRequest,
-    },
+    proto::{GetDestructionCertificateRequest, KeyDeletion, KeyFilter, ListDeletedKeysRequest},
 };
 
 use crate::{

@@ -2,10 +2,13 @@
 //! events.
 
 use data_encoding::BASE64;
+use strongroom_admin_workflows::optional;
+use strongroom_files::pem;
 use strongroom_operations::Operation;
 use strongroom_wire::v1::*;
 use zeroize::Zeroizing;
 
+use super::signature::SignatureFiles;
 use crate::{api::ConsoleApiClient, form::Form, problem::ConsoleError};
 
 /// The two operations of the "Try it" tab, such as Encrypt and Decrypt. The second takes the result
@@ -73,6 +76,8 @@ pub(super) struct KeyTryout {
     pub(super) result: String,
     /// The plaintext that a trial decryption returned, in base64 if it is binary.
     pub(super) decrypted: Zeroizing<String>,
+    /// The files for verifying a signature that was just made.
+    pub(super) signature_files: Option<SignatureFiles>,
     /// The message to show if the trial operation succeeded, or empty.
     pub(super) success: &'static str,
     /// The error message to show if the trial operation failed, or empty.
@@ -110,7 +115,8 @@ impl KeyTryout {
         let outcome = match operation(form) {
             Some(Operation::Encrypt) => tryout.encrypt(api, key_id).await,
             Some(Operation::Decrypt) => tryout.decrypt(api, key_id).await,
-            Some(operation) => tryout.sign_or_verify(api, key_id, operation).await,
+            Some(Operation::Sign) => tryout.sign(api, key_id).await,
+            Some(operation) => tryout.verify_or_authenticate(api, key_id, operation).await,
             None => Err(unknown_operation_error()),
         };
         match outcome {
@@ -136,7 +142,7 @@ impl KeyTryout {
             dry_run: false,
         };
         self.result = BASE64.encode(&api.send(request).await?.ciphertext_blob);
-        Ok("The text is encrypted. Its ciphertext is in the second form.")
+        Ok("The text is encrypted.")
     }
 
     /// Decrypts the ciphertext from the form of the "Try it" tab, stores the plaintext, and returns
@@ -167,8 +173,36 @@ impl KeyTryout {
         Ok(success)
     }
 
-    /// Creates or verifies a signature or a MAC.
-    async fn sign_or_verify(
+    /// Signs the form's message, stores the signature with its files, and returns the success message.
+    async fn sign(
+        &mut self,
+        api: &ConsoleApiClient,
+        key_id: &str,
+    ) -> Result<&'static str, ConsoleError> {
+        let request = SignRequest {
+            key_id: key_id.to_owned(),
+            message: self.text("message"),
+            message_type: MessageType::Raw.into(),
+            signing_algorithm: self.algorithm("SIGNING", SigningAlgorithm::from_str_name)?,
+            dry_run: false,
+        };
+        let (algorithm, message) = (request.signing_algorithm(), request.message.clone());
+        let public_key = optional::look_up(api, GetPublicKeyRequest { key_id: key_id.to_owned() });
+        let public_key = public_key.await?.map(|found| pem::public_key_to_pem(&found.public_key));
+        let signature = api.send(request).await?.signature;
+        self.signature_files = Some(SignatureFiles::new(
+            key_id,
+            public_key.as_deref(),
+            algorithm,
+            &message,
+            &signature,
+        ));
+        self.result = BASE64.encode(&signature);
+        Ok("The message is signed.")
+    }
+
+    /// Verifies a signature, or creates or verifies a MAC.
+    async fn verify_or_authenticate(
         &mut self,
         api: &ConsoleApiClient,
         key_id: &str,
@@ -179,13 +213,6 @@ impl KeyTryout {
         let mac = self.algorithm("MAC", MacAlgorithm::from_str_name);
         let (message_type, dry_run) = (MessageType::Raw.into(), false);
         Ok(match operation {
-            Operation::Sign => {
-                let signing_algorithm = signing?;
-                let request =
-                    SignRequest { key_id, message, message_type, signing_algorithm, dry_run };
-                self.result = BASE64.encode(&api.send(request).await?.signature);
-                "The message is signed. Its signature is in the second form."
-            }
             Operation::Verify => {
                 let (signature, signing_algorithm) = (self.decode_result()?, signing?);
                 api.send(VerifyRequest {
@@ -202,7 +229,7 @@ impl KeyTryout {
             Operation::GenerateMac => {
                 let request = GenerateMacRequest { key_id, message, mac_algorithm: mac?, dry_run };
                 self.result = BASE64.encode(&api.send(request).await?.mac);
-                "The MAC is in the second form."
+                "The MAC is computed."
             }
             Operation::VerifyMac => {
                 let (mac_algorithm, mac) = (mac?, self.decode_result()?);

@@ -27,20 +27,22 @@ const fn tab(group: &'static str, name: &'static str, title: &'static str) -> Ke
 pub(super) struct KeyTabs(Vec<KeyTab>);
 
 impl KeyTabs {
-    /// Selects the tabs for a visitor who `may` do certain operations.
+    /// Selects the tabs. `may` says whether the visitor and the key allow an operation.
     pub(super) fn of(key: &KeyMetadata, may: impl Fn(Operation) -> bool) -> Self {
         let kind = text::key_type(key.key_spec);
-        let material = if kind == "Symmetric" { "Rotation" } else { "Key material" };
+        let is_imported = key.origin == "EXTERNAL";
+        let material = if is_imported { "Key material" } else { "Rotation" };
+        let has_versions =
+            is_imported || may(Operation::ListKeyRotations) || may(Operation::RotateKeyOnDemand);
         let may_see_users = may(Operation::ListKeyUsers) || may(Operation::SimulatePrincipalPolicy);
-        let has_public_key = kind == "Asymmetric" && may(Operation::GetPublicKey);
         let all = [
             (SUMMARY, true),
             (tab("Details", "aliases", "Aliases"), true),
             (tab("Details", "tags", "Tags"), may(Operation::ListResourceTags)),
             (tab("Use it", "try", "Try it"), OperationPair::of(key).is_some()),
             (tab("Use it", "use", "Examples"), kind == "Symmetric"),
-            (tab("Use it", "public-key", "Public key"), has_public_key),
-            (tab(material, "versions", material), may(Operation::ListKeyRotations)),
+            (tab("Use it", "public-key", "Public key"), may(Operation::GetPublicKey)),
+            (tab(material, "versions", material), has_versions),
             (tab("Permissions", "users", "Who can use it"), may_see_users),
             (tab("Permissions", "policy", "Policy"), may(Operation::GetKeyPolicy)),
             (tab("Permissions", "grants", "Grants"), may(Operation::ListGrants)),

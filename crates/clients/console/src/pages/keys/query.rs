@@ -1,6 +1,9 @@
 //! The search, filters, order and columns of the table of keys, as its URL holds them.
 
-use strongroom_admin_workflows::key_search::{self, KeyCondition};
+use strongroom_admin_workflows::{
+    key_search::{self, KeyCondition},
+    shell::shell_quote,
+};
 use strongroom_wire::v1::{KeyFilter, KeyState, KeyUsage};
 
 use crate::{form::Form, pages::FormChoice, problem::ConsoleError, text};
@@ -31,8 +34,8 @@ const COLUMNS_DEFAULT: [&str; 5] = ["usage", "used", "rotation", "created", "des
 
 /// The filters, sorting, columns and page of the key table, parsed from its URL.
 pub(super) struct KeyTableQuery {
-    /// The terms that a key must all match: words, `tag:KEY=VALUE`, and an alias prefix that ends
-    /// with `/`.
+    /// The terms that a key must all match: words, the filters of `strongroom key list`, and an alias
+    /// prefix that ends with `/`.
     pub(super) search: String,
     /// The key state to filter by, such as `ENABLED`, or empty for any.
     state: String,
@@ -137,24 +140,42 @@ impl KeyTableQuery {
         }
     }
 
-    /// Converts the visitor's search and menu choices to the filter of a `ListKeys` request.
-    pub(super) fn filter(&self) -> Result<KeyFilter, ConsoleError> {
-        let refused = |problem: String| ConsoleError::refused(&format!("Can't search: {problem}."));
-        let (mut conditions, mut words) = (Vec::new(), Vec::new());
-        for (name, value) in self.menu_choices().into_iter().filter(|(_, value)| !value.is_empty())
-        {
-            conditions.push(KeyCondition::parse(&format!("{name}={value}")).map_err(refused)?);
-        }
+    /// Splits the search and the menus' choices into the values of `strongroom key list --filter`,
+    /// and its search words.
+    fn conditions_and_words(&self) -> (Vec<String>, Vec<String>) {
+        let chosen = self.menu_choices().into_iter().filter(|(_, value)| !value.is_empty());
+        let mut conditions = Vec::from_iter(chosen.map(|(name, value)| format!("{name}={value}")));
+        let mut words = Vec::new();
         for term in split_terms(&self.search) {
-            if term.starts_with("tag:") {
-                conditions.push(KeyCondition::parse(&term).map_err(refused)?);
+            if KeyCondition::has_known_prefix(&term) {
+                conditions.push(term);
             } else if term.ends_with('/') || term.starts_with("arn:") {
-                conditions.push(KeyCondition::Alias(alias_name(&term)));
+                conditions.push(format!("alias={}", alias_name(&term)));
             } else {
                 words.push(term);
             }
         }
-        key_search::build_filter(conditions, &words).map_err(refused)
+        (conditions, words)
+    }
+
+    /// Converts the visitor's search and menu choices to the filter of a request that lists keys.
+    pub(super) fn filter(&self) -> Result<KeyFilter, ConsoleError> {
+        let (conditions, words) = self.conditions_and_words();
+        let conditions: Result<Vec<_>, _> =
+            conditions.iter().map(|condition| KeyCondition::parse(condition)).collect();
+        conditions
+            .and_then(|conditions| key_search::build_filter(conditions, &words))
+            .map_err(|problem| ConsoleError::refused(&format!("Can't search: {problem}.")))
+    }
+
+    /// Returns the arguments with which `strongroom key list` finds the same keys, each after a space.
+    pub(super) fn arguments(&self) -> String {
+        let (conditions, words) = self.conditions_and_words();
+        let filters = conditions.iter().map(|text| format!(" --filter {}", shell_quote(text)));
+        // A word that begins with a hyphen must not be taken for an option.
+        let separator = words.iter().any(|word| word.starts_with('-')).then(|| " --".to_owned());
+        let words = words.iter().map(|word| format!(" {}", shell_quote(word)));
+        filters.chain(separator).chain(words).collect()
     }
 
     /// Returns the options of the menu "Not used for".
@@ -284,6 +305,17 @@ mod tests {
         for wrong in ["search=a/+b/", "search=tag:", "unused=soon"] {
             assert!(KeyTableQuery::read(wrong).filter().is_err(), "{wrong}");
         }
+    }
+
+    #[test]
+    fn the_search_takes_the_filters_of_the_command_line_and_names_its_command() {
+        let query =
+            KeyTableQuery::read("search=alias%3Dorders+state%3DDisabled+-x+it's&state=ENABLED");
+        let filter = query.filter().unwrap();
+        assert_eq!((&*filter.alias_name, &*filter.text), ("alias/orders", "-x it's"));
+        assert!(filter.key_states().eq([KeyState::Enabled, KeyState::Disabled]));
+        let filters = "--filter 'state=ENABLED' --filter 'alias=orders' --filter 'state=Disabled'";
+        assert_eq!(query.arguments(), format!(r" {filters} -- -x 'it'\''s'"));
     }
 
     #[test]

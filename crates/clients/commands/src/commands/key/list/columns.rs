@@ -122,7 +122,6 @@ impl KeyRow {
             }),
         }
     }
-
 }
 
 /// One key in the JSON output of `strongroom key list`.
