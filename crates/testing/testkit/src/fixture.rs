@@ -12,6 +12,7 @@
 //! | `backup.srb` | a backup of the cluster; the first release has none |
 //! | `envelope.sre` | output of `strongroom file encrypt` |
 //! | `objects.tar.gz`, `objects.json` | the store of an S3 gateway, and its credentials ([`objects`]); since 0.5.0 |
+//! | further archives | small clusters and backup locations, each with a module of its own, such as [`deleted_keys`] |
 //!
 //! Its shares, tokens and keys are public: they are test vectors, and protect no data.
 
@@ -19,13 +20,17 @@ mod archive;
 pub mod branches;
 mod call;
 pub mod copied_log;
+pub mod deleted_keys;
 mod import;
 pub mod kmip_and_ssh;
+pub mod migrated;
 pub mod objects;
+mod plans;
 mod reader;
 pub mod recovery;
 mod revocations;
 mod shell;
+mod stored_node;
 pub mod teams;
 pub mod unattended;
 pub mod uses;
@@ -45,6 +50,7 @@ pub use call::{As, Blob, Call};
 pub use import::import;
 pub use reader::ReleaseProtocol;
 pub use shell::{CliRunner, INPUT, Printed};
+pub use stored_node::StoredNode;
 
 /// The fields of responses and of JSON output that fixtures have recorded, and that a later release
 /// removed on purpose. The changelog has each of them.

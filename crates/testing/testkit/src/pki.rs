@@ -37,13 +37,16 @@ pub struct TestPki {
 
 impl TestPki {
     /// Creates a CA in `folder`, with certificates for an application, an operator, and `members`,
-    /// which are given by id and address. All are valid for `valid_days` days.
+    /// which are given by id and address. All are valid from `since` until `valid_days` days from now.
     pub fn create(
         folder: &Path,
         cluster: ClusterId,
         members: impl IntoIterator<Item = (u64, IpAddr)>,
+        since: SystemTime,
         valid_days: u32,
     ) -> anyhow::Result<Self> {
+        let not_before = ValidityPeriod::days(since, 0).not_before;
+        let days = |count| ValidityPeriod { not_before, ..days(count) };
         let ca =
             CaDirectory::create(folder, cluster, days(valid_days.max(ValidityPeriod::CA_DAYS)))?;
         for (member, address) in members {

@@ -10,6 +10,7 @@ use std::{
         Arc, LazyLock,
         atomic::{AtomicBool, AtomicU64},
     },
+    time::SystemTime,
 };
 
 use futures::future::try_join_all;
@@ -69,6 +70,7 @@ pub struct ClusterBuilder {
     shares: (u32, u32),
     cluster: Option<ClusterId>,
     certificate_days: u32,
+    certificates_since: Option<SystemTime>,
     program: Option<PathBuf>,
     in_process: Option<Arc<dyn InProcessServer>>,
     programs_on: BTreeMap<u64, PathBuf>,
@@ -93,6 +95,7 @@ impl ClusterBuilder {
             shares: (5, 3),
             cluster: None,
             certificate_days: ValidityPeriod::LEAF_DAYS,
+            certificates_since: None,
             program: None,
             in_process: None,
             programs_on: BTreeMap::new(),
@@ -164,6 +167,13 @@ impl ClusterBuilder {
     #[must_use]
     pub fn certificate_days(mut self, days: u32) -> Self {
         self.certificate_days = days;
+        self
+    }
+
+    /// Makes the certificates valid from an earlier time, for tests whose clocks are far behind.
+    #[must_use]
+    pub fn certificates_since(mut self, time: SystemTime) -> Self {
+        self.certificates_since = Some(time);
         self
     }
 
@@ -333,8 +343,10 @@ impl ClusterBuilder {
         }
         let addresses = MemberDialAddresses { mesh: &mesh, direct: &direct };
         let hosts = members.iter().map(|id| (*id, addresses.anywhere(*id).ip()));
+        let since = self.certificates_since.unwrap_or_else(SystemTime::now);
         let pki =
-            Arc::new(TestPki::create(&folder.join("pki"), cluster, hosts, self.certificate_days)?);
+            TestPki::create(&folder.join("pki"), cluster, hosts, since, self.certificate_days);
+        let pki = Arc::new(pki?);
         let nodes = members
             .iter()
             .map(|id| {

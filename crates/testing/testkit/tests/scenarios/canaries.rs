@@ -5,7 +5,7 @@
 mod copies;
 pub(crate) mod places;
 mod planted;
-mod secrets;
+pub(crate) mod secrets;
 
 use std::time::Duration;
 

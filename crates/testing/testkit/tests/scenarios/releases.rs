@@ -3,6 +3,7 @@
 
 mod interrupted;
 mod resting;
+mod rows;
 mod site;
 
 use std::path::{Path, PathBuf};
@@ -11,7 +12,7 @@ use interrupted::migrate_with_faults;
 use site::OpenedFixture;
 use strongroom_testkit::{
     SkewedClock,
-    fixture::{As, Fixture, objects},
+    fixture::{As, Fixture, deleted_keys, migrated, objects},
     skip,
 };
 
@@ -231,6 +232,40 @@ mod long_backups {
 
 mod long_releases {
     use super::*;
+
+    /// A release's fixture is never changed, so its program must work before it is written.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_fixture_of_this_program_opens_whole_and_goes_on() {
+        let temporary = tempfile::tempdir().unwrap();
+        let folder = temporary.path().join("trial");
+        let mut write = std::process::Command::new(env!("CARGO_BIN_EXE_strongroom-fixture"));
+        let written = write.arg(&folder).args(["--source", "a trial"]).output().unwrap();
+        assert!(written.status.success(), "{written:?}");
+        open_and_go_on(&folder).await;
+        restore(&folder).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_deleted_keys_and_plans_of_every_release_and_of_this_program_are_whole() {
+        let own = tempfile::tempdir().unwrap();
+        deleted_keys::write(own.path()).await.unwrap();
+        assert!(deleted_keys::verify(own.path()).await.unwrap());
+        rows::assert_deletions_and_plans(own.path()).await;
+        for folder in Fixture::folders().unwrap() {
+            deleted_keys::verify(&folder).await.unwrap();
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_migrated_nodes_of_every_release_and_of_this_program_are_whole() {
+        let own = tempfile::tempdir().unwrap();
+        migrated::write(own.path()).await.unwrap();
+        assert!(migrated::verify(own.path()).await.unwrap());
+        rows::assert_migration(own.path()).await;
+        for folder in Fixture::folders().unwrap() {
+            migrated::verify(&folder).await.unwrap();
+        }
+    }
 
     for_fixtures!(
         what_the_other_releases_stored_opens_whole_and_goes_on,

@@ -98,26 +98,16 @@ fn number(bytes: &mut &[u8]) -> u32 {
     u32::from_be_bytes(take(bytes, 4).try_into().unwrap())
 }
 
-/// The root key, every key in the keyring, and every key's material.
-pub(super) fn inside(cluster: &Cluster, disk: &Disk) -> Vec<Canary> {
+/// Returns the root key and every key in the keyring as canaries, and the barrier keys by epoch.
+fn open_keyring(cluster: &Cluster, disk: &Disk) -> (Vec<Canary>, Vec<(u32, BarrierKey)>) {
     let root = root_key(cluster);
-    let plain = disk.entries(StateTable::Plain).unwrap();
-    let record = |name| {
-        let key = layout::plain_key(name).unwrap();
-        let (_, value) = plain.iter().find(|(found, _)| found[..] == key[..]).unwrap();
-        let (revision, record) = value.split_first_chunk::<8>().unwrap();
-        (Revision(u64::from_be_bytes(*revision)), record.to_vec())
-    };
-    let (revision, wrapped) = record(PlainName::Keyring);
-    let (_, identity) = record(PlainName::Cluster);
-    let identity = ClusterRecord::decode(identity.as_slice()).unwrap();
-    let history = HistoryId::from_slice(&identity.history_id).unwrap();
+    let wrapped = disk.plain(PlainName::Keyring).unwrap();
     let address = KeyringAddress {
         cluster: cluster.pki().cluster(),
-        seal_epoch: strongroom_base::SealEpoch(cluster.init_secrets().seal_epoch),
-        revision,
+        seal_epoch: Share::parse(&cluster.init_secrets().shares[0]).unwrap().seal_epoch(),
+        revision: wrapped.revision,
     };
-    let keyring = unwrap_keyring(&root, &address, &wrapped).unwrap();
+    let keyring = unwrap_keyring(&root, &address, &wrapped.value).unwrap();
     let mut rest = &keyring.expose()[1..];
     let mut canaries = vec![Canary::new("the root key", root.expose())];
     let mut barrier = Vec::new();
@@ -140,8 +130,16 @@ pub(super) fn inside(cluster: &Cluster, disk: &Disk) -> Vec<Canary> {
         canaries.push(Canary::new("a session key", &take(&mut rest, 4 + 32 + 8)[4..4 + 32]));
     }
     assert!(rest.is_empty(), "the keyring has another layout than this test knows");
+    (canaries, barrier)
+}
 
-    let mut materials = 0;
+/// Returns the table and the plaintext of every row on a disk.
+pub(crate) fn decrypted_rows(cluster: &Cluster, disk: &Disk) -> Vec<(u8, Vec<u8>)> {
+    let (_, barrier) = open_keyring(cluster, disk);
+    let identity = disk.plain(PlainName::Cluster).unwrap().value;
+    let identity = ClusterRecord::decode(identity.as_slice()).unwrap();
+    let history = HistoryId::from_slice(&identity.history_id).unwrap();
+    let mut rows = Vec::new();
     for (key, value) in disk.entries(StateTable::Rows).unwrap() {
         let (table, row_id) = key.split_first().unwrap();
         let (revision, sealed) = value.split_first_chunk::<8>().unwrap();
@@ -150,13 +148,23 @@ pub(super) fn inside(cluster: &Cluster, disk: &Disk) -> Vec<Canary> {
         let (_, barrier_key) = barrier.iter().find(|(of, _)| *of == epoch.0).unwrap();
         let address = RowAddress { history, table: u32::from(*table), row_id };
         let row = decrypt_row(barrier_key, &address, revision, sealed).unwrap();
-        if *table == MATERIALS {
-            let material = KeyMaterial::decode(row.expose()).unwrap();
+        rows.push((*table, row.expose().to_vec()));
+    }
+    rows
+}
+
+/// The root key, every key in the keyring, and every key's material.
+pub(super) fn inside(cluster: &Cluster, disk: &Disk) -> Vec<Canary> {
+    let (mut canaries, _) = open_keyring(cluster, disk);
+    let mut materials = 0;
+    for (table, row) in decrypted_rows(cluster, disk) {
+        if table == MATERIALS {
+            let material = KeyMaterial::decode(&row).unwrap();
             canaries.push(Canary::new("a key's material", material.expose()));
             materials += 1;
-        } else if *table == KEYS {
+        } else if table == KEYS {
             // It opens as expected, so the canaries above are the real keys.
-            KeyRow::decode(row.expose()).unwrap();
+            KeyRow::decode(row.as_slice()).unwrap();
         }
     }
     assert!(materials > 0, "no material is found");

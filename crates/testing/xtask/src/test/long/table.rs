@@ -337,7 +337,7 @@ pub(crate) const ALL: &[LongTest] = &[
     },
     LongTest {
         name: "releases",
-        minutes: 5,
+        minutes: 9,
         affected_by: &[
             "proto/strongroom/store",
             "foundation/store-proto",
@@ -346,6 +346,8 @@ pub(crate) const ALL: &[LongTest] = &[
             "core/crypto",
             "core/model/src/rows",
             "testing/testkit/testdata/releases",
+            "testing/testkit/src/fixture",
+            "testing/testkit/src/bin/fixture",
         ],
         needs: &[],
     },
