@@ -6,11 +6,12 @@ mod entry;
 mod lost;
 pub(crate) mod plan;
 mod sentence;
+mod spool;
 pub(crate) mod steps;
 mod successors;
 mod wording;
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, io};
 
 use serde::Serialize;
 use strongroom_operations::{ObjectKind, Operation, Reason};
@@ -21,6 +22,7 @@ pub use self::{
     lost::LostChanges,
     plan::PlannedStep,
     sentence::{ObjectName, Sentence, SentencePart},
+    spool::ChangeSpool,
     wording::{ChangeDetail, ChangeWording, DescribedChange},
 };
 use self::{plan::ReplayDirection, steps::RemediationStep, successors::StaleNames};
@@ -57,24 +59,49 @@ pub struct History {
 /// Returns `None` if the cluster has no journal, or the caller may not read it.
 pub(crate) async fn read_journal<C: Calls>(
     calls: &C,
-    mut request: ListChangesRequest,
+    request: ListChangesRequest,
     changes_max: usize,
 ) -> Result<Option<ListChangesResponse>, C::Error> {
     let mut changes = Vec::new();
+    let collect = |page: Vec<Change>, _| {
+        changes.extend(page);
+        Ok(())
+    };
+    let end = read_journal_pages(calls, request, changes_max, collect).await?;
+    changes.reverse();
+    Ok(end.map(|end| ListChangesResponse { changes, ..end }))
+}
+
+/// Like [`read_journal`], but gives each page's changes to `visit`, newest first, with the time from
+/// which the journal is complete. The response that it returns has no changes.
+async fn read_journal_pages<C: Calls>(
+    calls: &C,
+    mut request: ListChangesRequest,
+    changes_max: usize,
+    mut visit: impl FnMut(Vec<Change>, u64) -> io::Result<()>,
+) -> Result<Option<ListChangesResponse>, C::Error> {
+    let mut left = changes_max;
     loop {
-        request.limit =
-            u32::try_from(changes_max - changes.len()).map_or(1000, |left| left.min(1000));
+        request.limit = u32::try_from(left).map_or(1000, |left| left.min(1000));
         let mut page = match Optional(calls).call(request.clone()).await {
-            Err(error) if is_unavailable::<C>(&error) => return Ok(None),
+            // A right that is lost on the way must not leave a part that looks like the whole.
+            Err(error) if is_unavailable::<C>(&error) && request.marker.is_empty() => {
+                return Ok(None);
+            }
             page => page?,
         };
-        changes.append(&mut page.changes);
-        if page.next_marker.is_empty() || changes.len() >= changes_max {
-            changes.reverse();
-            return Ok(Some(ListChangesResponse { changes, ..page }));
+        left = left.saturating_sub(page.changes.len());
+        visit(std::mem::take(&mut page.changes), page.complete_from_ms).map_err(failure::<C>)?;
+        if page.next_marker.is_empty() || left == 0 {
+            return Ok(Some(page));
         }
         request.marker = page.next_marker;
     }
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "for `map_err`")]
+fn failure<C: Calls>(error: io::Error) -> C::Error {
+    C::refusal(error.to_string())
 }
 
 /// Returns the latest `changes_max` changes that match `request`, newest first, or `None` if the
@@ -106,7 +133,7 @@ impl History {
             ..Self::default()
         };
         if history.changes.iter().any(|entry| !entry.missing.is_empty()) {
-            history.warnings.insert("the journal had no room for some changes: `strongroom audit list` has their requests".to_owned());
+            history.warnings.insert(NO_ROOM_WARNING.to_owned());
         }
         history.complete = history.warnings.is_empty();
         history
@@ -120,33 +147,68 @@ impl History {
     /// Fails if a call does, or if nothing matches and a name in the request is unknown.
     pub async fn read<C: Calls>(
         calls: &C,
-        mut request: ListChangesRequest,
+        request: ListChangesRequest,
         changes_max: usize,
     ) -> Result<Self, C::Error> {
+        let (history, mut spool) =
+            Self::read_spooled(calls, request, changes_max, usize::MAX).await?;
+        Ok(Self { changes: spool.next_changes().map_err(failure::<C>)?, ..history })
+    }
+
+    /// Like [`History::read`], but returns the changes apart, and has only about `memory_bytes` of
+    /// them in memory at a time. Undo commands are planned from all changes at once, so a larger
+    /// history has none, and says so.
+    pub async fn read_spooled<C: Calls>(
+        calls: &C,
+        mut request: ListChangesRequest,
+        changes_max: usize,
+        memory_bytes: usize,
+    ) -> Result<(Self, ChangeSpool), C::Error> {
         name_key(&mut request);
-        let found = read_journal(calls, request.clone(), changes_max).await?;
-        let changes = found.as_ref().map_or(&[][..], |found| &found.changes);
-        let is_cut_short = found.as_ref().is_some_and(|found| !found.next_marker.is_empty());
-        let to_undo = if is_cut_short { Vec::new() } else { changes.to_vec() };
-        let mut history = Self::of(changes, plan_undo(calls, &request, to_undo).await?);
-        // An entry that only counts changes matches every name, and so confirms none.
-        let has_no_match = changes.iter().all(|change| change.differences.is_empty());
-        let journal_count = changes.len();
-        let unconfirmed = found.as_ref().map(|found| found.unconfirmed_names.clone());
+        let mut spool = ChangeSpool::new(memory_bytes);
+        let (mut has_match, mut lacked_room, mut early_ids) = (false, false, BTreeSet::new());
+        let visit = |changes: Vec<Change>, complete_from_ms: u64| {
+            for change in &changes {
+                // An entry that only counts changes matches every name, and so confirms none.
+                has_match |= !change.differences.is_empty();
+                let entry = ChangeHistoryEntry::from(change);
+                lacked_room |= !entry.missing.is_empty();
+                // The search of the audit log can find these again.
+                if change.time_ms <= complete_from_ms.saturating_add(CLOCK_ERROR_MS) {
+                    early_ids.insert(entry.id);
+                }
+            }
+            spool.add_journal_page(changes)
+        };
+        let found = read_journal_pages(calls, request.clone(), changes_max, visit).await?;
+
+        let mut history = Self::default();
+        history.warnings.extend(lacked_room.then(|| NO_ROOM_WARNING.to_owned()));
         history
             .warnings
-            .extend(found.iter().flat_map(|it| &it.gaps).map(|gap| gap.message.clone()));
-        match found {
+            .extend(found.iter().flat_map(|end| &end.gaps).map(|gap| gap.message.clone()));
+        let is_cut_short = found.as_ref().is_some_and(|found| !found.next_marker.is_empty());
+        if !is_cut_short {
+            let to_undo = spool.whole_journal().map_err(failure::<C>)?;
+            history.warnings.extend(to_undo.is_none().then(|| TOO_MANY_WARNING.to_owned()));
+            history.steps = plan_undo(calls, &request, to_undo.unwrap_or_default()).await?;
+            history.commands = history.steps.iter().flat_map(PlannedStep::script_lines).collect();
+        }
+        let mut event_count = 0;
+        match &found {
             Some(_) if is_cut_short => {
                 history.warnings.insert(format!("these are only the latest {changes_max} changes: `strongroom changes` has all, and the commands"));
             }
             Some(found) if request.from_ms < found.complete_from_ms => {
-                let has_gap = match history
-                    .add_events(&Optional(calls), &request, found.complete_from_ms)
-                    .await
-                {
+                let (calls, to_ms) = (Optional(calls), found.complete_from_ms);
+                let added =
+                    history.add_events(&calls, &request, to_ms, &early_ids, &mut spool).await;
+                let has_gap = match added {
                     Err(error) if is_unavailable::<C>(&error) => true,
-                    added => added? > 0,
+                    added => {
+                        event_count = added?;
+                        event_count > 0
+                    }
                 };
                 if has_gap {
                     history.warnings.insert("the journal does not reach back so far, so earlier values are missing, and those changes have no commands".to_owned());
@@ -154,15 +216,17 @@ impl History {
             }
             Some(_) => {}
             None => {
-                history.add_events(calls, &request, u64::MAX).await?;
+                event_count =
+                    history.add_events(calls, &request, u64::MAX, &early_ids, &mut spool).await?;
                 history.warnings.insert(NO_JOURNAL_WARNING.to_owned());
             }
         }
-        if has_no_match && history.changes.len() == journal_count {
-            require_known_names(calls, &request, &unconfirmed.unwrap_or_default()).await?;
+        if !has_match && event_count == 0 {
+            let unconfirmed = found.map(|found| found.unconfirmed_names).unwrap_or_default();
+            require_known_names(calls, &request, &unconfirmed).await?;
         }
         history.complete = history.warnings.is_empty();
-        Ok(history)
+        Ok((history, spool))
     }
 
     /// Reads the present value of each property that these changes touched, and returns the steps that
@@ -180,13 +244,15 @@ impl History {
         plan_undo(calls, &request, changes).await
     }
 
-    /// Adds the changes before `to_ms` that are known only from audit events, and returns their
-    /// number.
+    /// Adds the changes before `to_ms` to `spool` that are known only from audit events, and returns
+    /// their number. `known_ids` are those that the journal has.
     async fn add_events<C: Calls>(
         &mut self,
         calls: &C,
         request: &ListChangesRequest,
         to_ms: u64,
+        known_ids: &BTreeSet<String>,
+        spool: &mut ChangeSpool,
     ) -> Result<usize, C::Error> {
         let operations = Operation::ALL.iter().filter(|operation| operation.can_change());
         let mut filter = EventFilter {
@@ -198,8 +264,7 @@ impl History {
         };
         let author = request.principal.as_str();
         let name = request.object.split_once('/').map(|(_, name)| name);
-        let known_ids = BTreeSet::from_iter(self.changes.iter().map(|entry| entry.id.clone()));
-        let mut entries = Vec::new();
+        let (mut page, mut count, mut spool_error) = (Vec::new(), 0, None);
         let mut visit = |event: &Event| {
             // Events don't say who is behind a session, so any event of a session may match.
             let is_by = ["", &event.principal_name, &event.principal_id]
@@ -220,11 +285,15 @@ impl History {
                 && can_change
                 && is_change(event)
                 && value(event, "unchanged").is_empty()
+                && !known_ids.contains(&short_change_id(&event.attempt_id))
             {
-                entries.extend(
-                    Some(ChangeHistoryEntry::from(event))
-                        .filter(|entry| !known_ids.contains(&entry.id)),
-                );
+                page.push(event.clone());
+                count += 1;
+            }
+            if page.len() == 1000
+                && let Err(error) = spool.add_events(std::mem::take(&mut page))
+            {
+                spool_error = Some(error);
             }
         };
         let mut search = AuditLogSearch::until(calls, to_ms);
@@ -237,8 +306,7 @@ impl History {
             done => done?,
         }
         self.warnings.append(&mut search.gaps);
-        let count = entries.len();
-        self.changes.splice(..0, entries);
+        spool_error.map_or_else(|| spool.add_events(page), Err).map_err(failure::<C>)?;
         Ok(count)
     }
 }
@@ -301,6 +369,13 @@ fn forget_own_pending_changes(changes: &mut [Change], caller: &WhoAmIResponse) {
     let own: BTreeSet<_> = requested.map(|it| it.object.clone()).collect();
     changes.iter_mut().for_each(|change| change.differences.retain(|it| !own.contains(&it.object)));
 }
+
+const NO_ROOM_WARNING: &str =
+    "the journal had no room for some changes: `strongroom audit list` has their requests";
+const TOO_MANY_WARNING: &str =
+    "there are too many changes to list their undo commands, too: `--commands` prints those alone";
+/// How much later than its audit event a change can be dated, because nodes' clocks differ.
+const CLOCK_ERROR_MS: u64 = 3_600_000;
 
 /// The warning shown when the journal of changes can't be read, so that the values before a change
 /// are unknown.

@@ -40,6 +40,7 @@ page_requests! {
     ListResourceTagsRequest => tags: Tag,
     ListRetirableGrantsRequest => grants: GrantListEntry,
     ListRolesRequest => roles: IamRole,
+    ListTokensRequest => tokens: TokenMetadata,
     ListUsersRequest => users: User,
 }
 

@@ -101,6 +101,9 @@ pub(crate) async fn all_pages<R: PageRequest>(
     with_spinner(session.output, message, list_all(session, request)).await
 }
 
+/// How many items of a list a command holds in order to sort them.
+const SORTED_ITEMS_MAX: usize = 10_000;
+
 /// Fetches a list one page at a time, for a command that prints each page before it has the next.
 pub(crate) struct ListPages<'a, R> {
     session: &'a CommandSession,
@@ -124,6 +127,22 @@ impl<'a, R: PageRequest> ListPages<'a, R> {
         let mut items = Vec::new();
         self.next = request.follow(page, &mut items);
         Ok(Some(items))
+    }
+
+    /// Like [`Self::next_page`], but gathers the wanted items of several pages, for a command that
+    /// sorts them. So a list of up to [`SORTED_ITEMS_MAX`] items is sorted as a whole, and a longer
+    /// one in parts.
+    pub(crate) async fn next_part(
+        &mut self,
+        is_wanted: impl Fn(&R::Item) -> bool,
+    ) -> anyhow::Result<Option<Vec<R::Item>>> {
+        let mut items = Vec::new();
+        while items.len() < SORTED_ITEMS_MAX
+            && let Some(page) = self.next_page().await?
+        {
+            items.extend(page.into_iter().filter(&is_wanted));
+        }
+        Ok((!items.is_empty()).then_some(items))
     }
 }
 

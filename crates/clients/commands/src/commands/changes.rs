@@ -6,21 +6,24 @@ mod undo;
 
 use anyhow::ensure;
 use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
+use serde_json::json;
 use strongroom_admin_workflows::history::{
-    ChangeHistoryEntry, ChangeWording, History, PropertyChange,
+    ChangeHistoryEntry, ChangeSpool, ChangeWording, History, PropertyChange,
 };
 use strongroom_client::proto::ListChangesRequest;
 
 use crate::{
     commands::{EXIT_SUCCESS, StepRunner},
     connect::CommandSession,
-    output::{Output, printable},
+    output::{Output, list::ListPrinter, printable},
     progress::with_spinner,
     times::{PointInTime, parse_point_in_time, time_text, unix_ms},
 };
 
 /// The exit code if some changes or earlier values are missing from the journal.
 const EXIT_INCOMPLETE: u8 = 3;
+/// How much of the journal a list has in memory at a time, which is about 20,000 ordinary changes.
+const MEMORY_BYTES: usize = 8 << 20;
 
 #[derive(Args)]
 #[command(
@@ -98,16 +101,24 @@ pub(crate) async fn run(
     let output = session.output;
     ensure!(!(args.commands && output.is_json()), "choose either --commands or --output json");
     let request = args.filter.into_request()?;
-    let history =
-        with_spinner(output, "reading changes", History::read(&session, request, usize::MAX))
-            .await?;
+    // The commands are one plan, which needs all changes at once.
+    let memory_bytes = if args.commands { usize::MAX } else { MEMORY_BYTES };
+    let reading = History::read_spooled(&session, request, usize::MAX, memory_bytes);
+    let (history, mut spool) = with_spinner(output, "reading changes", reading).await?;
     if output.is_json() {
-        output.json(&history)?;
+        print_json(output, &history, &mut spool)?;
     } else if args.commands {
         history.commands.iter().try_for_each(|line| output.print_text(line))?;
     } else {
-        let wording = ChangeWording::look_up(&session, &history.changes);
-        print_changes(output, &history, &with_spinner(output, "reading names", wording).await)?;
+        let mut entries = spool.next_changes()?;
+        loop {
+            let wording = ChangeWording::look_up(&session, &entries);
+            print_changes(output, &entries, &with_spinner(output, "reading names", wording).await)?;
+            entries = spool.next_changes()?;
+            if entries.is_empty() {
+                break;
+            }
+        }
         if !history.commands.is_empty() {
             output.print_text(format!(
                 "\nTo undo them (weigh each command after a # first):\n{}",
@@ -119,6 +130,20 @@ pub(crate) async fn run(
     Ok(if history.complete { EXIT_SUCCESS } else { EXIT_INCOMPLETE })
 }
 
+/// Prints the document that a [`History`] would be with the changes in `spool`.
+fn print_json(output: Output, history: &History, spool: &mut ChangeSpool) -> anyhow::Result<()> {
+    let mut list = ListPrinter::new(output, "changes", &[]);
+    loop {
+        let entries = spool.next_changes()?;
+        if entries.is_empty() {
+            break;
+        }
+        list.print_page(&entries, |entry| entry, |_| [])?;
+    }
+    let History { changes: _, commands, complete, warnings, steps: _ } = history;
+    list.finish_with(&json!({ "commands": commands, "complete": complete, "warnings": warnings }))
+}
+
 pub(crate) fn print_change_history_warnings(history: &History) {
     history.warnings.iter().for_each(|warning| eprintln!("warning: {}", printable(warning)));
 }
@@ -126,13 +151,13 @@ pub(crate) fn print_change_history_warnings(history: &History) {
 /// Prints each change in sentences.
 pub(crate) fn print_changes(
     output: Output,
-    history: &History,
+    entries: &[ChangeHistoryEntry],
     wording: &ChangeWording,
 ) -> anyhow::Result<()> {
-    if history.changes.is_empty() {
+    if entries.is_empty() {
         return output.print_text("No change was found.");
     }
-    for entry in &history.changes {
+    for entry in entries {
         let described = wording.describe(entry);
         let (time, headline) = (time_text(entry.time_ms), described.headline);
         output.print_text(printable(&format!("{}  {time}  {headline}", entry.id)))?;

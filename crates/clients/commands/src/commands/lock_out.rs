@@ -8,16 +8,17 @@ use clap::{Args, builder::NonEmptyStringValueParser};
 use serde_json::{Value, json};
 use strongroom_admin_workflows::{Calls as _, lock_out, shell::shell_quote};
 use strongroom_base::limits::SUSPECTS_MAX;
-use strongroom_client::proto::LockedPerson;
+use strongroom_client::proto::{ListLockOutsRequest, LockedPerson};
 
 use self::suspects::LockOutTargets;
 use crate::{
     commands::EXIT_SUCCESS,
     connect::CommandSession,
-    output::{CellTone, printable},
+    output::{CellTone, list::ListPrinter, printable},
     progress::with_spinner,
     removal::{self, EXIT_NOT_REACHED},
     times::{time_text, unix_ms},
+    workflows::ListPages,
 };
 
 #[derive(Args)]
@@ -105,7 +106,7 @@ pub(crate) async fn run(args: LockOutArgs, session: CommandSession) -> anyhow::R
          {next} `strongroom audit exposure{options} --since 7d`"
     ));
     if output.is_json() {
-        output.json(&json!({ "persons": locked_persons_json(&persons), "revoked_certificates": certificates, "warnings": warnings }))?;
+        output.json(&json!({ "persons": Value::from_iter(persons.iter().map(locked_person_json)), "revoked_certificates": certificates, "warnings": warnings }))?;
     } else {
         warnings.iter().for_each(|warning| eprintln!("warning: {}", printable(warning)));
     }
@@ -116,28 +117,24 @@ pub(crate) async fn run(args: LockOutArgs, session: CommandSession) -> anyhow::R
     })
 }
 
-fn locked_persons_json(persons: &[LockedPerson]) -> Value {
-    let view = |LockedPerson { name, since_ms, spared, unchanged, ended_others }: &LockedPerson| {
-        json!({
-            "name": name, "since_ms": since_ms, "spared": spared, "unchanged": unchanged,
-            "ended_others": ended_others,
-        })
-    };
-    persons.iter().map(view).collect()
+fn locked_person_json(person: &LockedPerson) -> Value {
+    let LockedPerson { name, since_ms, spared, unchanged, ended_others } = person;
+    json!({
+        "name": name, "since_ms": since_ms, "spared": spared, "unchanged": unchanged,
+        "ended_others": ended_others,
+    })
 }
 
 async fn list_locked_out_persons(session: &CommandSession) -> anyhow::Result<()> {
     let output = session.output;
-    let persons = with_spinner(output, "asking", lock_out::locked(session)).await?;
-    if output.is_json() {
-        return output.json(&json!({ "persons": locked_persons_json(&persons) }));
+    let mut list = ListPrinter::new(output, "persons", &["PERSON", "SINCE"]);
+    let mut pages = ListPages::new(session, "asking", ListLockOutsRequest::default());
+    while let Some(mut persons) = pages.next_part(|_| true).await? {
+        persons.sort_by(|one, other| one.name.cmp(&other.name));
+        list.print_page(&persons, locked_person_json, |person| {
+            [person.name.clone(), time_text(person.since_ms)]
+                .map(|text| output.cell(text, CellTone::Plain))
+        })?;
     }
-    let mut table = output.table(["PERSON", "SINCE"]);
-    for person in persons {
-        table.add_row(
-            [person.name, time_text(person.since_ms)]
-                .map(|text| output.cell(text, CellTone::Plain)),
-        );
-    }
-    output.show(&table)
+    list.finish()
 }

@@ -24,9 +24,10 @@ use crate::{
     commands::{EXIT_SUCCESS, group, policy, role, token, user},
     connect::CommandSession,
     files::FilePrivacy,
-    output::CellTone,
+    output::{CellTone, list::ListPrinter},
     result_files::ResultFiles,
     times::span_seconds,
+    workflows::ListPages,
 };
 
 #[derive(Subcommand)]
@@ -278,34 +279,48 @@ async fn fetch_all_teams(session: &CommandSession) -> anyhow::Result<Vec<Team>> 
 }
 
 async fn print_team_list(session: &CommandSession) -> anyhow::Result<()> {
-    let output = session.output;
-    let mut views = Vec::new();
-    let mut table = output.table(["TEAM", "PATH", "BOUNDARY", "SHARED KEYS"]);
-    for team in fetch_all_teams(session).await? {
+    let titles = ["TEAM", "PATH", "BOUNDARY", "SHARED KEYS"];
+    let mut list = ListPrinter::new(session.output, "teams", &titles);
+    let request = ListPoliciesRequest { path_prefix: Team::ROOT.to_owned(), ..<_>::default() };
+    let mut pages = ListPages::new(session, "listing policies", request);
+    let is_of_team = |policy: &Policy| teams::team_of_policy(policy).is_some();
+    while let Some(mut policies) = pages.next_part(is_of_team).await? {
+        policies.sort_by(|one, other| one.policy_name.cmp(&other.policy_name));
+        // Each team takes a call, so the first ones are shown before all are read.
+        for policies in policies.chunks(100) {
+            print_teams(session, &mut list, policies).await?;
+        }
+    }
+    list.finish()
+}
+
+/// Prints the teams that have these policies, with the keys that are shared with each.
+async fn print_teams(
+    session: &CommandSession,
+    list: &mut ListPrinter,
+    policies: &[Policy],
+) -> anyhow::Result<()> {
+    let mut rows = Vec::new();
+    for team in policies.iter().filter_map(teams::team_of_policy) {
         // Ignore errors, because listing teams must work without permission to read policies.
         let policy = crate::workflows::look_up(&session.client, teams::policy_request(&team)).await;
         let policy = policy.ok().flatten().and_then(|response| response.policy);
         let shares = policy.and_then(|policy| {
             TeamBoundary::new(&team, &policy.arn, &policy.document).shares().ok()
         });
-        views.push(json!({
+        let view = json!({
             "name": team.name(), "path": team.path(), "policy_name": team.policy_name(),
             "shared_keys": shares,
-        }));
-
+        });
         let shares = shares.map_or("unknown".to_owned(), |shares| {
             let each = shares
                 .into_iter()
                 .map(|(key, actions)| format!("{key} ({})", Vec::from_iter(actions).join(" ")));
             group::join_or_dash(&Vec::from_iter(each))
         });
-        table.add_row(
-            [team.name(), &team.path(), &team.policy_name(), &shares]
-                .map(|text| output.cell(text, CellTone::Plain)),
-        );
+        let cells = [team.name(), &team.path(), &team.policy_name(), &shares]
+            .map(|text| session.output.cell(text, CellTone::Plain));
+        rows.push((view, cells));
     }
-    if output.is_json() {
-        return output.json(&json!({ "teams": views }));
-    }
-    output.show(&table)
+    list.print_page(&rows, |(view, _)| view, |(_, cells)| cells.clone())
 }

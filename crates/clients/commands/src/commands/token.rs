@@ -30,6 +30,7 @@ use crate::{
     result_files::ResultFiles,
     times::{span_seconds, time_text},
     views,
+    workflows::ListPages,
 };
 
 #[derive(Subcommand)]
@@ -290,8 +291,13 @@ async fn list_tokens(args: ListArgs, session: &CommandSession) -> anyhow::Result
     loop {
         if let Some(name) = &args.user {
             let user = crate::workflows::fetch_principal(session, name).await?;
-            let tokens = credentials::tokens(session, &user).await?;
-            print_token_page(&mut list, output, &tokens)?;
+            let request = ListTokensRequest { limit: 1000, marker: String::new() };
+            let mut pages = ListPages::new(session, "listing tokens", request);
+            let is_of_user = |token: &TokenMetadata| token.principal_id == user.principal_id;
+            while let Some(mut tokens) = pages.next_part(is_of_user).await? {
+                tokens.sort_by_key(|token| std::cmp::Reverse(token.created_ms));
+                print_token_page(&mut list, output, &tokens)?;
+            }
             break;
         }
         let request = ListTokensRequest { limit: args.limit, marker };

@@ -11,7 +11,7 @@ use serde::Serialize;
 use strongroom_admin_workflows::csv;
 use strongroom_base::text::printable_json;
 
-use super::{Output, write_all};
+use super::{Output, align_right, write_all};
 
 /// The option by which a list is printed as CSV.
 #[derive(Args, Clone, Copy, Debug, Default)]
@@ -25,12 +25,14 @@ pub(crate) struct CsvArg {
 /// [`ListPrinter::finish`]. Dropping it instead marks the list as incomplete.
 pub(crate) struct ListPrinter {
     output: Output,
-    /// The field of the JSON document that holds the items.
+    /// The field of the JSON document that holds the items. Empty if the document is only an array.
     json_field: &'static str,
     /// The titles of the table's columns.
     titles: Vec<&'static str>,
     /// The width of each column so far. A column never shrinks, so that the pages line up.
     widths: Vec<u16>,
+    /// The columns that are aligned to the right.
+    number_columns: &'static [usize],
     /// The first line of the CSV, or `None` if the user did not ask for CSV.
     csv_header: Option<String>,
     /// Whether the list's beginning has been printed, and its end has not.
@@ -45,9 +47,16 @@ impl ListPrinter {
             json_field,
             titles: titles.to_vec(),
             widths: vec![0; titles.len()],
+            number_columns: &[],
             csv_header: None,
             is_open: false,
         }
+    }
+
+    /// Aligns these columns of the table to the right.
+    pub(crate) fn with_number_columns(mut self, columns: &'static [usize]) -> Self {
+        self.number_columns = columns;
+        self
     }
 
     /// Prints CSV with these `columns` if the user has asked for it. The pages of such a list are
@@ -118,23 +127,30 @@ impl ListPrinter {
     /// Formats items as they stand in a pretty-printed document, after those of the earlier pages.
     fn json_items(&self, items: impl Iterator<Item = impl Serialize>) -> anyhow::Result<String> {
         let mut text = if self.is_open { String::new() } else { self.json_beginning() };
+        let line_start = if self.json_field.is_empty() { "\n  " } else { "\n    " };
         for (index, item) in items.enumerate() {
             if self.is_open || index > 0 {
                 text.push(',');
             }
             // JSON has line ends only between its tokens, so this indents and changes no string.
             let item = serde_json::to_string_pretty(&item).context("can't write JSON")?;
-            text.push_str(&format!("\n{item}").replace('\n', "\n    "));
+            text.push_str(&format!("\n{item}").replace('\n', line_start));
         }
         Ok(printable_json(&text))
     }
 
     fn json_beginning(&self) -> String {
-        format!("{{\n  \"{}\": [", self.json_field)
+        match self.json_field {
+            "" => "[".to_owned(),
+            field => format!("{{\n  \"{field}\": ["),
+        }
     }
 
     /// Closes the array of items, and the document after `fields`.
     fn json_end(&self, fields: &impl Serialize) -> anyhow::Result<String> {
+        if self.json_field.is_empty() {
+            return Ok(if self.is_open { "\n]\n" } else { "[]\n" }.to_owned());
+        }
         let array_end = if self.is_open { "\n  ]".into() } else { self.json_beginning() + "]" };
         let fields = serde_json::to_string_pretty(fields).context("can't write JSON")?;
         Ok(match fields.strip_prefix('{').context("a list's fields must be a JSON object")? {
@@ -147,6 +163,7 @@ impl ListPrinter {
     fn table_rows(&mut self, rows: impl Iterator<Item = Vec<Cell>>) -> String {
         let mut table = self.output.table(self.titles.iter().copied());
         table.add_rows(rows);
+        align_right(&mut table, self.number_columns);
         let needed_widths = table.column_max_content_widths();
         let columns = table.column_iter_mut().zip(&mut self.widths).zip(needed_widths);
         for ((column, width), needed) in columns {
@@ -203,6 +220,16 @@ mod tests {
                 assert_eq!(text.clone() + &end, whole(json!({"items": items[..count]})));
                 let end = list.json_end(&json!({"next": ""})).unwrap();
                 assert_eq!(text + &end, whole(json!({"items": items[..count], "next": ""})));
+                list.is_open = false;
+
+                list.json_field = "";
+                let mut text = String::new();
+                for page in items[..count].chunks(page_size) {
+                    text += &list.json_items(page.iter()).unwrap();
+                    list.is_open = true;
+                }
+                let end = list.json_end(&json!({})).unwrap();
+                assert_eq!(text + &end, whole(json!(items[..count])));
                 list.is_open = false;
             }
         }

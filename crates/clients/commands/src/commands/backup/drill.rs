@@ -161,7 +161,11 @@ async fn run_restore_drill(
         } else {
             format!("\nChanges of branch {branch}:")
         })?;
-        changes::print_changes(output, &lost.history, &ChangeWording::of(&lost.history.changes))?;
+        changes::print_changes(
+            output,
+            &lost.history.changes,
+            &ChangeWording::of(&lost.history.changes),
+        )?;
         if !lost.history.steps.is_empty() {
             eprintln!(
                 "After a restore, `strongroom key restore --missing --branch {branch}` offers to repeat each of them."

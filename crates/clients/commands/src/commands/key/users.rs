@@ -104,51 +104,67 @@ async fn print_review(args: &UsersArgs, session: &CommandSession) -> anyhow::Res
 /// Prints each user and role that can use a key, with its access paths and operations.
 async fn show_key_users(key_id: &str, session: &CommandSession) -> anyhow::Result<()> {
     let (output, key) = (session.output, workflows::describe_key(session, key_id).await?);
-    let (mut all, mut unchecked, mut marker) = (Vec::new(), BTreeSet::new(), String::new());
+    let mut list = ListPrinter::new(output, "users", &["WHO", "BY", "OPERATIONS"]);
+    let shows_blocks = output.is_terminal() && !output.is_json();
+    // Only these two lists wait for the end. They have those who may manage the key or rights.
+    let (mut others, mut without_approval) = (Vec::new(), Vec::new());
+    let (mut unchecked, mut marker) = (BTreeSet::new(), String::new());
     let needs_approval = loop {
         let page = key_users::page(session, &key, &marker);
         let page = with_spinner(output, "checking users and roles", page).await?;
-        all.extend(page.users);
+        let waived = page.users.iter().filter(|user| !user.without_approval.is_empty());
+        without_approval.extend(waived.map(|user| json!(user)));
+        if !shows_blocks && !output.is_json() {
+            page.users.iter().for_each(print_notes);
+        }
+        // Scripts take each entry of `users`, and each row of the table, for somebody who has access.
+        let (users, rest): (Vec<_>, Vec<_>) =
+            page.users.into_iter().partition(|user| !user.ways.is_empty());
+        others.extend(rest);
+        if shows_blocks {
+            users.iter().try_for_each(|user| print_block(output, user))?;
+        } else if output.is_json() {
+            list.print_page(&users, |user| user, |_| [])?;
+        } else {
+            print_rows(&mut list, output, &users)?;
+        }
         unchecked.extend(page.unchecked);
         marker = page.next_marker;
         if marker.is_empty() {
             break page.needs_approval;
         }
     };
-    // Scripts take each entry of `users`, and each row of the table, for somebody who has access.
-    let (users, others): (Vec<_>, Vec<_>) = all.iter().partition(|user| !user.ways.is_empty());
     if output.is_json() {
-        let one_step_away = Vec::from_iter(others.iter().filter(|user| user.can_get_access()));
-        let without_approval =
-            Vec::from_iter(all.iter().filter(|user| !user.without_approval.is_empty()));
-        return output.json(&json!({
-            "key_id": key.key_id, "users": users, "one_step_away": one_step_away,
+        others.retain(KeyUser::can_get_access);
+        return list.finish_with(&json!({
+            "key_id": key.key_id, "one_step_away": others,
             "without_approval": without_approval, "unchecked": unchecked,
         }));
     }
-    if output.is_terminal() {
-        users.iter().chain(&others).try_for_each(|user| print_block(output, user))?;
+    if shows_blocks {
+        others.iter().try_for_each(|user| print_block(output, user))?;
     } else {
-        print_table(output, &users)?;
-        for user in &all {
-            let mut notes = Vec::from_iter(user.credential_problem.map(str::to_owned));
-            notes.extend(steps(user).map(|(step, operations)| match operations.as_slice() {
-                [] => format!("can get access {step}"),
-                _ => format!("can call {} {step}", operations.join(", ")),
-            }));
-            notes.extend(waivers(user));
-            notes.iter().for_each(|note| {
-                eprintln!("note: {}", printable(&format!("{} {note}", user.name)))
-            });
-        }
+        list.finish()?;
     }
     if needs_approval {
-        let is_waived = all.iter().any(|user| !user.without_approval.is_empty());
-        let exception = if is_waived { ", except as shown" } else { "" };
+        let exception = if without_approval.is_empty() { "" } else { ", except as shown" };
         eprintln!("note: a step that changes something needs a second person{exception}");
     }
     unchecked.iter().for_each(|what| eprintln!("note: not checked: {}", printable(what)));
     Ok(())
+}
+
+/// Prints on standard error what the table has no column for.
+fn print_notes(user: &KeyUser) {
+    let mut notes = Vec::from_iter(user.credential_problem.map(str::to_owned));
+    notes.extend(steps(user).map(|(step, operations)| match operations.as_slice() {
+        [] => format!("can get access {step}"),
+        _ => format!("can call {} {step}", operations.join(", ")),
+    }));
+    notes.extend(waivers(user));
+    for note in notes {
+        eprintln!("note: {}", printable(&format!("{} {note}", user.name)));
+    }
 }
 
 /// Returns each of a user's access paths to the key with its operations, and for a role a line
@@ -173,15 +189,18 @@ fn waivers(user: &KeyUser) -> impl Iterator<Item = String> {
 }
 
 /// Prints one row for each access path, for programs.
-fn print_table(output: Output, users: &[&KeyUser]) -> anyhow::Result<()> {
-    let mut table = output.table(["WHO", "BY", "OPERATIONS"]);
+fn print_rows(list: &mut ListPrinter, output: Output, users: &[KeyUser]) -> anyhow::Result<()> {
+    let mut rows = Vec::new();
     for user in users {
         for (access_path, operations) in access_paths(user) {
-            let row = [&user.name, &access_path, &operations.join(", ")];
-            table.add_row(row.map(|it| output.cell(it, CellTone::Plain)));
+            rows.push([user.name.clone(), access_path, operations.join(", ")]);
         }
     }
-    output.show(&table)
+    list.print_page(
+        &rows,
+        |_| (),
+        |row| row.each_ref().map(|text| output.cell(text, CellTone::Plain)),
+    )
 }
 
 /// Prints a block for one user, for a terminal. A table row could be 300 characters wide.
