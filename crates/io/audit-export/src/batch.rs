@@ -256,6 +256,34 @@ mod tests {
     }
 
     #[test]
+    fn each_re_encryption_of_a_batch_gets_one_record_with_both_of_its_keys() {
+        let item =
+            |key: &str| strongroom_wire::v1::EventItem { key_id: key.into(), ..<_>::default() };
+        let items = ["k1", "k2", "k3", "k4"].map(item).into();
+        let event = Event { operation: "ReEncryptBatch".to_owned(), items, ..Event::default() };
+        for (format, name, keys) in [
+            (
+                ExportFormat::CloudTrail,
+                "/eventName",
+                ["/requestParameters/sourceKeyId", "/requestParameters/destinationKeyId"],
+            ),
+            (ExportFormat::Ocsf, "/api/operation", ["/resources/0/uid", "/resources/1/uid"]),
+        ] {
+            let [cluster, partition, region, account] =
+                ["c", "aws", "local", "1"].map(str::to_owned);
+            let source = ExportSource { cluster, partition, region, account };
+            let mut batch = ExportBatch::new(format, RecordFraming::Lines, source);
+            batch.add(&event);
+            let text = String::from_utf8(batch.pack().unwrap().bytes.into()).unwrap();
+            let records = Vec::from_iter(text.lines().map(|line| line.parse::<Value>().unwrap()));
+            let names = Vec::from_iter(records.iter().map(|record| record.pointer(name).unwrap()));
+            assert_eq!(names, ["ReEncryptBatch", "ReEncrypt", "ReEncrypt"]);
+            let arns = ["k3", "k4"].map(|key| format!("arn:aws:kms:local:1:key/{key}"));
+            assert_eq!(keys.map(|path| records[2].pointer(path).unwrap().clone()), arns);
+        }
+    }
+
+    #[test]
     fn a_message_of_syslog_follows_its_length() {
         let text = packed(ExportFormat::Json, RecordFraming::Syslog);
         let (length, rest) = text.split_once(' ').unwrap();

@@ -23,6 +23,7 @@ pub(super) fn page() -> Vec<String> {
         row("pairs of an encryption context", CONTEXT_PAIRS_MAX),
         row("bytes of an encryption context", CONTEXT_BYTES_MAX),
         row("items of a batch in gRPC or transit", BATCH_ITEMS_MAX),
+        row("items of `ReEncryptBatch`", RE_ENCRYPT_BATCH_ITEMS_MAX),
         row("bytes of a request in AWS's protocol", AWS_REQUEST_BYTES_MAX),
         row("bytes of a key operation in gRPC or transit", CLIENT_MESSAGE_BYTES_MAX),
         row("longest deadline, in seconds", DEADLINE_MAX_MS / 1000),

@@ -7,9 +7,9 @@ use strongroom_base::{KeyId, limits};
 use strongroom_crypto::{Context, SecretBytes, TokenSecret};
 use strongroom_model::{
     BatchResults, CreateKey, Decision, DecisionOutcome, DecryptBatchRequest, DecryptRequest,
-    DecryptionResult, EncryptRequest, ReEncryptRequest, Refusal, RefusalCounts, Role, Tags,
-    create_key, decrypt, decrypt_batch, encode_transaction, encrypt, migration::VERSION_PREVIOUS,
-    re_encrypt, record_refusal_counts, shorten_text,
+    DecryptionResult, EncryptRequest, ReEncryptBatchRequest, ReEncryptRequest, Refusal,
+    RefusalCounts, Role, Tags, create_key, decrypt, decrypt_batch, encode_transaction, encrypt,
+    migration::VERSION_PREVIOUS, re_encrypt, re_encrypt_batch, record_refusal_counts, shorten_text,
 };
 use strongroom_operations::SHORTENED_MARKER;
 use strongroom_state::TransactionVerdict;
@@ -125,6 +125,61 @@ fn beyond_the_budget_a_batch_serves_and_records_all_items_but_the_limited_ones()
     assert_eq!((event.outcome, event.item_count), (LeafOutcome::Success, 2));
     let items = event.private.unwrap().items;
     assert_eq!(Vec::from_iter(items.iter().map(|item| &*item.reason)), ["", "INVALID_CIPHERTEXT"]);
+}
+
+#[test]
+fn a_batch_records_both_sides_of_each_re_encryption_and_counts_its_refusal_once() {
+    let mut setting = Setting::new();
+    let decide = |setting: &Setting, count: usize, is_over_budget: bool| {
+        let items = [
+            (junk(tenant("a")), setting.key),
+            (setting.request("a"), missing_key(9)),
+            (setting.request("wrong"), setting.key),
+            (setting.request("a"), setting.key),
+        ];
+        let items = items.into_iter().take(count);
+        let items =
+            items.map(|(source, key)| ReEncryptRequest::new(source, key_ref(key), tenant("b")));
+        let request = ReEncryptBatchRequest::new(items.collect()).unwrap();
+        let now = &setting.world.now;
+        let mut caller = now.login(&setting.user);
+        caller.is_over_refusal_budget = is_over_budget;
+        re_encrypt_batch(&now.context(), &caller, &request, &mut now.entropy.clone()).unwrap()
+    };
+    let count_of = |setting: &mut Setting, counts: &RefusalCounts| {
+        let decision = record_refusal_counts(&setting.world.now.context(), counts).unwrap();
+        setting.record(&decision);
+        setting.world.newest_event().detail[0].1.clone()
+    };
+
+    let decided = decide(&setting, 4, false);
+    setting.record(&decided.decision);
+    let event = setting.world.newest_event();
+    assert_eq!((event.outcome, event.item_count), (LeafOutcome::Success, 4));
+    let items = event.private.unwrap().items;
+    let (damaged, missing) = ("INVALID_CIPHERTEXT", "KEY_NOT_FOUND");
+    assert_eq!(
+        Vec::from_iter(items.iter().map(|item| &*item.reason)),
+        [damaged, damaged, missing, missing, damaged, damaged, "", ""]
+    );
+    assert_eq!([&items[6].context, &items[7].context], [tenant("a").pairs(), tenant("b").pairs()]);
+    let moved = decided.result.unwrap().items.pop().unwrap().unwrap();
+    let request = DecryptRequest::new(moved.blob, tenant("b"), None).unwrap();
+    assert_eq!(setting.decrypt(&setting.user, &request).event.outcome(), LeafOutcome::Success);
+
+    // Beyond the budget, a pair is left out as a whole, so that the others keep their sides.
+    let decision = decide(&setting, 4, true).decision;
+    assert_eq!(decision.event.left_out_positions(), [0, 1].into());
+    setting.record(&decision);
+    let event = setting.world.newest_event();
+    assert_eq!((event.item_count, event.private.unwrap().items.len()), (2, 4));
+    let counts = RefusalCounts::of_left_out_items(&decision.event, &circumstances());
+    assert_eq!(count_of(&mut setting, &counts), "2");
+
+    let decision = decide(&setting, 2, true).decision;
+    assert!(decision.is_limited_refusal());
+    let counts = RefusalCounts::of_call(&decision.event, &[], &circumstances());
+    assert_eq!(count_of(&mut setting, &counts), "2");
 }
 
 #[test]

@@ -162,15 +162,18 @@ async fn the_report_of_a_tenant_shows_nothing_about_another() {
     let items = items.map(|(key, tenant)| plaintext_item(key, tenant));
     call(&service, "Crypto/EncryptBatch", json!({ "items": items })).await;
     let sides = [(&files, "acme"), (&other, "globex")];
-    for [(from, from_tenant), (to, to_tenant)] in [sides, [sides[1], sides[0]]] {
+    let mut moves = Vec::new();
+    for [(from, from_tenant), (to, to_tenant)] in [sides, [sides[1]; 2], [sides[1], sides[0]]] {
         let request = json!({
             "ciphertext_blob": encrypt(&service, from, from_tenant).await["ciphertext_blob"],
             "source_encryption_context": { "of": from_tenant },
             "destination_key_id": to,
             "destination_encryption_context": { "of": to_tenant },
         });
-        call(&service, "Crypto/ReEncrypt", request).await;
+        call(&service, "Crypto/ReEncrypt", request.clone()).await;
+        moves.push(request);
     }
+    call(&service, "Crypto/ReEncryptBatch", json!({ "items": moves })).await;
     let (shell, browser) = (site.shell(), Browser::sign_in(&site).await);
     let check = |report: &str| {
         assert!(!report.contains("globex") && !report.contains(&other), "{report}");
@@ -191,6 +194,10 @@ async fn the_report_of_a_tenant_shows_nothing_about_another() {
     assert_eq!(site.found_by("--tag", "tenant=acme"), by_name);
     let batch = &site.json("audit list --tag tenant=acme --operation EncryptBatch")["events"][0];
     assert_eq!((&batch["item_count"], list(&batch["items"]).len()), (&json!(2), 2));
+    // Each side keeps its place in its pair, and the pair of the other tenant is gone.
+    let batch = &site.json("audit list --tag tenant=acme --operation ReEncryptBatch")["events"][0];
+    let is_own = Vec::from_iter(list(&batch["items"]).iter().map(|item| item["key_id"] == *files));
+    assert_eq!((&batch["item_count"], is_own), (&json!(2), vec![true, false, false, true]));
     // A filter can't probe what is hidden.
     assert_eq!(site.json("audit list --tag tenant=acme --context of=globex")["events"], json!([]));
     site.cluster.finish().await.unwrap();
@@ -247,6 +254,30 @@ async fn a_long_list_is_printed_page_by_page_and_says_if_it_ends_early() {
 
 mod extended {
     use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn more_changes_than_fit_into_memory_are_listed_in_order() {
+        // Each has an earlier, a later and a present description: more than 8 MiB together.
+        const CHANGES: usize = 600;
+        let site = Site::new(in_process("many-changes")).await;
+        let root = site.administrator();
+        let description = |number: usize| format!("{number:03}").repeat(2700);
+        for number in 0..CHANGES {
+            let request =
+                json!({ "key_id": site.tenant.key_id, "description": description(number) });
+            call(&root, "Keys/UpdateKeyDescription", request).await;
+        }
+        let said = site.shell().expect_output("changes --since 1h --json", 3, "warning: ");
+        let printed: Value = said.split_once("warning: ").unwrap().0.parse().unwrap();
+        let changes = list(&printed["changes"]).iter();
+        let updates = changes.filter(|change| change["operation"] == "UpdateKeyDescription");
+        let texts = updates.map(|change| change["differences"][0]["after"].as_str().unwrap());
+        assert!(texts.eq((0..CHANGES).map(description)));
+        assert_eq!((&printed["complete"], &printed["commands"]), (&json!(false), &json!([])));
+        site.shell().expect_output("changes --since 1h", 3, "--commands");
+        site.shell().expect_output("changes --since 1h --commands", 0, "strongroom key");
+        site.cluster.finish().await.unwrap();
+    }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn each_printed_name_finds_its_event_again() {
