@@ -81,7 +81,7 @@ enum What {
     Spread(spread::Spread),
     /// Measure latency, elections and failover with long round trips between all nodes
     Sites(sites::Sites),
-    /// Compare PUT and GET through the S3 gateway, with each kind of encryption and without
+    /// Compare PUT, GET and listings through the S3 gateway with SeaweedFS
     Objects(objects::Objects),
     /// Measure searches of the audit log, and how fast it goes to a distant feed and archive
     Audit(audit::Audit),
