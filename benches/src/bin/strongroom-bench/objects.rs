@@ -106,7 +106,8 @@ impl Objects {
             upload_headers: sse.upload_headers(&key_id),
             download_headers: sse.download_headers(),
         };
-        let of_peer = Target { name: "SeaweedFS", client: peer.client.clone(), ..own(Sse::Default) };
+        let of_peer =
+            Target { name: "SeaweedFS", client: peer.client.clone(), ..own(Sse::Default) };
         let mut targets = vec![own(Sse::S3), of_peer];
         if self.each_encryption {
             targets.extend(Sse::ALL.into_iter().filter(|sse| *sse != Sse::S3).map(own));
@@ -159,7 +160,12 @@ impl Objects {
     }
 
     /// Measures full listings of one folder, in objects a second.
-    async fn list(&self, targets: &[Target], disk: &Path, figures: &mut Figures) -> anyhow::Result<()> {
+    async fn list(
+        &self,
+        targets: &[Target],
+        disk: &Path,
+        figures: &mut Figures,
+    ) -> anyhow::Result<()> {
         let (content, mut filled) = (random_content(LISTED_OBJECT_KIB), 0);
         for objects in self.listed.iter().copied().filter(|objects| *objects > 0) {
             for target in targets {
@@ -175,7 +181,13 @@ impl Objects {
                         rates.push(objects as f64 / time.as_secs_f64());
                     }
                 }
-                add_rates(figures, &format!("{objects} objects, listing{how}"), targets, rates, "/s");
+                add_rates(
+                    figures,
+                    &format!("{objects} objects, listing{how}"),
+                    targets,
+                    rates,
+                    "/s",
+                );
             }
         }
         Ok(())

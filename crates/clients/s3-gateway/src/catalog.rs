@@ -8,7 +8,7 @@ mod record_keys;
 
 use std::sync::Arc;
 
-use futures::{Stream, TryStreamExt as _};
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream::BoxStream};
 use s3s::{S3Error, S3Result, s3_error};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use strongroom_client::{
@@ -52,6 +52,13 @@ pub(crate) struct VersionedRecord<T> {
     /// The record's encrypted bytes and entity tag as they were read, which a conditional write
     /// must still find.
     pub(crate) version: RecordVersion,
+}
+
+/// What was found at the path of a record.
+pub(crate) enum FoundRecord<T> {
+    Intact(VersionedRecord<T>),
+    Damaged,
+    Missing,
 }
 
 /// Reads and writes the encrypted records of buckets, objects and uploads.
@@ -102,7 +109,7 @@ impl RecordCatalog {
 
     /// Streams the records whose paths begin with `prefix`, in path order, with their paths. A
     /// damaged record is `None`.
-    pub(crate) fn scan<T: DeserializeOwned + Send>(
+    pub(crate) fn scan<T: DeserializeOwned + Send + 'static>(
         &self,
         prefix: String,
     ) -> impl Stream<Item = S3Result<(String, Option<T>)>> + Send {
@@ -111,22 +118,37 @@ impl RecordCatalog {
 
     /// Streams the records at `paths`, with their paths. A damaged record is `None`, and a missing
     /// one is skipped.
-    pub(crate) fn read_paths<'a, T: DeserializeOwned + Send>(
+    pub(crate) fn read_paths<'a, T: DeserializeOwned + Send + 'static>(
         &'a self,
         paths: StorePathCursor<'a>,
     ) -> impl Stream<Item = S3Result<(String, Option<T>)>> + Send {
-        let read = move |path: String| async move {
-            match self.read::<T>(&path).await {
-                Err(error) if errors::is_damage(&error) => Ok(Some((path, None))),
-                found => Ok(found?.map(|found| (path, Some(found.record)))),
-            }
+        self.read_each::<T>(paths.into_stream().boxed()).try_filter_map(|(path, found)| {
+            std::future::ready(Ok(match found {
+                FoundRecord::Intact(found) => Some((path, Some(found.record))),
+                FoundRecord::Damaged => Some((path, None)),
+                FoundRecord::Missing => None,
+            }))
+        })
+    }
+
+    /// Reads the record at each of `paths`, several at a time, and returns them in order.
+    pub(crate) fn read_each<'a, T: DeserializeOwned + Send + 'static>(
+        &'a self,
+        paths: BoxStream<'a, S3Result<String>>,
+    ) -> BoxStream<'a, S3Result<(String, FoundRecord<T>)>> {
+        let decode = move |(path, version): (String, Option<RecordVersion>)| async move {
+            let Some(version) = version else { return S3Result::Ok((path, FoundRecord::Missing)) };
+            let found = match self.decode::<T>(&path, &version).await {
+                Err(error) if errors::is_damage(&error) => FoundRecord::Damaged,
+                record => FoundRecord::Intact(VersionedRecord { record: record?, version }),
+            };
+            Ok((path, found))
         };
-        let found = paths.into_stream().map_ok(read).try_buffered(CONCURRENT_READS_MAX);
-        found.try_filter_map(|found| std::future::ready(Ok(found)))
+        self.store.read_each(paths).map_ok(decode).try_buffered(CONCURRENT_READS_MAX).boxed()
     }
 
     /// Streams the records whose paths begin with `prefix`, and skips damaged ones.
-    pub(crate) fn scan_intact<T: DeserializeOwned + Send>(
+    pub(crate) fn scan_intact<T: DeserializeOwned + Send + 'static>(
         &self,
         prefix: String,
     ) -> impl Stream<Item = S3Result<T>> + Send {

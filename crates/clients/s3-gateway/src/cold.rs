@@ -98,7 +98,7 @@ impl S3Gateway {
             }
             Ok::<_, s3s::S3Error>(state)
         };
-        let states = stream::iter(body_paths(&object.bodies))
+        let states = stream::iter(body_paths(object.body_files()))
             .map(restore)
             .buffer_unordered(CONCURRENT_BODIES_MAX);
         let states: Vec<_> = states.try_collect().await?;

@@ -5,6 +5,8 @@
 //! chunk has 128 KiB of plaintext, and the last one has the rest. With two layers of encryption,
 //! each chunk of the inner layer is the plaintext of a chunk of the outer one. Without encryption,
 //! a body is its plaintext.
+//!
+//! A body is a file, unless it is small enough to be embedded in the record of its object.
 
 mod read;
 #[cfg(test)]
@@ -19,7 +21,7 @@ use s3s::S3Result;
 use strongroom_client::envelope::{ChunkCipher, ChunkError, EnvelopeDataKey};
 
 pub(crate) use self::{
-    read::{body_ranges, read_plaintext_range},
+    read::{body_ranges, read_embedded_range, read_plaintext_range},
     write::{entity_too_large, write_new_body},
 };
 use crate::records::{Body, Id};

@@ -8,7 +8,7 @@
 //! | `objects/<bucket>/<name>` | record of an object |
 //! | `uploads/<bucket>/<name>.<upload id>` | record of a multipart upload |
 //! | `parts/<upload id>/<number, 5 digits>` | record of one of its parts |
-//! | `bodies/<2 digits of the id>/<id>` | content of an object or part; never changed |
+//! | `bodies/<2 digits of the id>/<id>` | content of an object or part, unless the record has it; never changed |
 //! | `replaced/<hour, 8 digits>/<object id>` | record of the bodies that an object had until that hour |
 //! | `strongroom-s3-store` | a line of text that marks the store as a gateway's |
 //!

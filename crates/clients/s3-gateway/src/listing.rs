@@ -7,9 +7,8 @@ use s3s::S3Result;
 use strongroom_base::limits::gateway::LISTED_OBJECTS_MAX;
 
 use crate::{
-    catalog::{CONCURRENT_READS_MAX, VersionedRecord},
+    catalog::{FoundRecord, VersionedRecord},
     checksum::Algorithm,
-    errors,
     gateway::S3Gateway,
     layout,
     records::{Id, Object, Time},
@@ -124,53 +123,57 @@ pub(crate) async fn list_objects_page(
             None => objects.push((name, tag)),
         }
     }
-    let entries = stream::iter(objects)
-        .map(|(name, tag)| read_listed_object(gateway, bucket, name, tag))
-        .buffered(CONCURRENT_READS_MAX);
-    page.objects = entries.try_collect::<Vec<_>>().await?.into_iter().flatten().collect();
+    page.objects = read_listed_objects(gateway, bucket, objects).await?;
     Ok(page)
 }
 
-/// Reads the listing entry of one object, or returns `None` if it was just deleted. A damaged
-/// object is listed, so that nobody overlooks it.
-async fn read_listed_object(
+/// Reads the listing entries of the objects with these names and entity tags of records. Skips an
+/// object that was just deleted. A damaged object is listed, so that nobody overlooks it.
+async fn read_listed_objects(
     gateway: &S3Gateway,
     bucket: &str,
-    name: String,
-    tag: Option<String>,
-) -> S3Result<Option<ListedObject>> {
-    let (path, ListingCache(listed)) = (layout::object_path(bucket, &name), &gateway.listing_cache);
-    // Trust the store's entity tags only if it has conditional writes, which prove that they change
-    // with the content.
-    let tag = tag.filter(|_| !gateway.store.is_unconditional());
-    let (bytes, etag, modified, class, checksum) =
-        match tag.as_ref().and_then(|tag| listed.get(&ListingCache::cache_key(&path, tag))) {
+    objects: Vec<(String, Option<String>)>,
+) -> S3Result<Vec<ListedObject>> {
+    let ListingCache(cache) = &gateway.listing_cache;
+    let (mut entries, mut unknown_paths) = (Vec::new(), Vec::new());
+    for (name, tag) in objects {
+        let path = layout::object_path(bucket, &name);
+        // Trust the store's entity tags only if it has conditional writes, which prove that they
+        // change with the content.
+        let tag = tag.filter(|_| !gateway.store.is_unconditional());
+        let known = tag.as_ref().and_then(|tag| cache.get(&ListingCache::cache_key(&path, tag)));
+        if known.is_none() {
+            unknown_paths.push(Ok(path));
+        }
+        entries.push((name, tag, known));
+    }
+
+    let mut records = gateway.catalog.read_each::<Object>(stream::iter(unknown_paths).boxed());
+    let mut listed = Vec::with_capacity(entries.len());
+    for (name, tag, known) in entries {
+        let (bytes, etag, modified, class, checksum) = match known {
             Some(known) => known,
-            None => match gateway.catalog.read::<Object>(&path).await {
-                Ok(Some(VersionedRecord { record, version })) => {
-                    let checksum = record.checksum.as_ref().map(|it| (it.algorithm, it.is_full()));
+            None => match records.try_next().await? {
+                Some((path, FoundRecord::Intact(VersionedRecord { record, version }))) => {
+                    let checksum =
+                        record.checksum.as_ref().map(|sum| (sum.algorithm, sum.is_full()));
                     let read =
                         (record.size_bytes(), record.etag, record.modified, record.class, checksum);
                     if let Some(tag) = tag.and(version.e_tag()) {
-                        listed.insert(ListingCache::cache_key(&path, tag), read.clone());
+                        cache.insert(ListingCache::cache_key(&path, tag), read.clone());
                     }
                     read
                 }
-                Ok(None) => return Ok(None),
-                Err(error) if errors::is_damage(&error) => {
+                Some((_, FoundRecord::Damaged)) => {
                     (0, "damaged".to_owned(), Time(0), Class::Standard, None)
                 }
-                Err(error) => return Err(error),
+                Some((_, FoundRecord::Missing)) | None => continue,
             },
         };
-    Ok(Some(ListedObject {
-        name,
-        bytes,
-        etag,
-        modified,
-        storage_class: gateway.store.effective_class(class),
-        checksum,
-    }))
+        let storage_class = gateway.store.effective_class(class);
+        listed.push(ListedObject { name, bytes, etag, modified, storage_class, checksum });
+    }
+    Ok(listed)
 }
 
 /// Iterates over the names of the objects in a bucket, in ascending order.

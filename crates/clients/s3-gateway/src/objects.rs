@@ -211,6 +211,7 @@ impl LockedObjectName<'_> {
             (None, version) => store.remove(&self.record_path, version).await?,
         }
         if let Some(old) = old
+            && !old.body_files().is_empty()
             && !replaced::retain_bodies(self.gateway, &self.record_path, &old).await
         {
             *self.gateway.read_lease_for(old.id).obsolete_bodies.lock() = old.bodies;

@@ -239,6 +239,9 @@ pub(crate) struct Object {
     pub(crate) encryption: Encryption,
     /// The bodies that make up the content, in order.
     pub(crate) bodies: Vec<Body>,
+    /// The stored bytes of the only body, in base64, if it is so small that it has no file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) embedded_body: Option<String>,
     /// For a multipart upload, the values of the condition keys in the request that began it.
     /// Otherwise `None`.
     pub(crate) multipart: Option<StringPairs>,
@@ -251,6 +254,11 @@ impl Object {
     /// Returns the size of the S3 object's plaintext, over all its parts.
     pub(crate) fn size_bytes(&self) -> u64 {
         self.bodies.iter().map(|body| body.bytes).sum()
+    }
+
+    /// Returns the bodies that are files of their own in the store.
+    pub(crate) fn body_files(&self) -> &[Body] {
+        if self.embedded_body.is_some() { &[] } else { &self.bodies }
     }
 
     /// Returns the S3 object's entity tag in the form for responses.

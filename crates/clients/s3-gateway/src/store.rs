@@ -2,8 +2,10 @@
 //! conditional writes, and sorted listings.
 
 mod archive;
+mod body_writer;
 mod class;
 mod directory;
+mod durable;
 mod folders;
 mod mark;
 mod paths;
@@ -13,6 +15,10 @@ use std::{ops::Range, sync::Arc};
 
 use anyhow::Context as _;
 use bytes::Bytes;
+use futures::{
+    Stream, StreamExt as _, TryStreamExt as _,
+    stream::{self, BoxStream},
+};
 use object_store::{
     Attribute, Error, GetOptions, GetResult, ObjectMeta, ObjectStore, ObjectStoreExt as _, PutMode,
     UpdateVersion, buffered::BufWriter, list::PaginatedListStore, path::Path,
@@ -20,17 +26,18 @@ use object_store::{
 use s3s::S3Result;
 use strongroom_base::limits::gateway::RECORD_BYTES_MAX;
 
+use self::directory::RecordCondition;
 pub(crate) use self::{
     archive::{ColdStorageClient, RestoreParameters, RestoreState},
+    body_writer::BodyWriter,
     class::Class,
     directory::LocalStoreDirectory,
     paths::StorePathCursor,
 };
-use crate::{config::StoreConfig, errors};
+use crate::{catalog::CONCURRENT_READS_MAX, config::StoreConfig, errors, records::Id};
 
-/// The size of each write of a body to a directory. It is larger for remote stores, which accept no
-/// parts below 5 MiB.
-const LOCAL_PART_BYTES: usize = 1 << 20;
+/// How many records a thread reads from a directory at once. Waking it costs more than a read.
+const LOCAL_BATCH_RECORDS: usize = 8;
 /// The size of the parts in which the S3 gateway uploads content to a remote object store.
 const REMOTE_PART_BYTES: usize = 8 << 20;
 /// The number of concurrent writes for one body while more of it arrives.
@@ -48,6 +55,8 @@ pub(crate) struct BackingStore {
     /// Whether conditional writes are emulated by comparing and then overwriting, which is safe
     /// only within one process.
     is_unconditional: bool,
+    /// Whether the body of a small object is stored in its record. The marker file says so.
+    pub(crate) embeds_small_bodies: bool,
     /// The client for cold storage. Only a store in S3 has one.
     pub(crate) cold_storage: Option<ColdStorageClient>,
 }
@@ -55,7 +64,7 @@ pub(crate) struct BackingStore {
 /// Whether the S3 gateway's files are in a local directory or a remote object store, with the
 /// operations that are specific to each.
 enum StoreBackend {
-    Local(Box<LocalStoreDirectory>),
+    Local(Arc<LocalStoreDirectory>),
     Remote(Arc<dyn PaginatedListStore>),
 }
 
@@ -71,6 +80,15 @@ pub(crate) struct RecordVersion {
 }
 
 impl RecordVersion {
+    /// A directory compares the bytes, and needs no tag.
+    fn of_local_file(encrypted_bytes: Bytes) -> Self {
+        Self { encrypted_bytes, tag: UpdateVersion { e_tag: None, version: None } }
+    }
+
+    fn as_condition(&self) -> RecordCondition {
+        RecordCondition::Equal(self.encrypted_bytes.clone())
+    }
+
     /// Returns the record's entity tag in the object store.
     pub(crate) fn e_tag(&self) -> Option<&str> {
         self.tag.e_tag.as_deref()
@@ -94,7 +112,7 @@ impl BackingStore {
 
     /// Returns the local directory that holds the gateway's objects, or `None` if the store is
     /// remote.
-    pub(crate) fn local_directory(&self) -> Option<&LocalStoreDirectory> {
+    pub(crate) fn local_directory(&self) -> Option<&Arc<LocalStoreDirectory>> {
         match &self.backend {
             StoreBackend::Local(directory) => Some(directory),
             StoreBackend::Remote(_) => None,
@@ -113,6 +131,10 @@ impl BackingStore {
 
     /// Reads the encrypted record at `path` with its version, or returns `None` if there is none.
     pub(crate) async fn read(&self, path: &str) -> S3Result<Option<RecordVersion>> {
+        if let Some(directory) = self.local_directory() {
+            let bytes = directory.read_records(&[path.to_owned()]).await?.pop().flatten();
+            return Ok(bytes.map(RecordVersion::of_local_file));
+        }
         let Some(got) = none_if_not_found(self.files.get(&self.full_path(path)).await)? else {
             return Ok(None);
         };
@@ -124,6 +146,30 @@ impl BackingStore {
         let encrypted_bytes =
             if fits { got.bytes().await.map_err(errors::store_failure)? } else { Bytes::new() };
         Ok(Some(RecordVersion { encrypted_bytes, tag }))
+    }
+
+    /// Reads the encrypted record at each of `paths`, several at a time, and returns them in order.
+    pub(crate) fn read_each<'a>(
+        &'a self,
+        paths: impl Stream<Item = S3Result<String>> + Send + 'a,
+    ) -> BoxStream<'a, S3Result<(String, Option<RecordVersion>)>> {
+        let Some(directory) = self.local_directory() else {
+            let read = move |path: String| async move {
+                let version = self.read(&path).await?;
+                S3Result::Ok((path, version))
+            };
+            return paths.map_ok(read).try_buffered(CONCURRENT_READS_MAX).boxed();
+        };
+        let read = move |paths: Vec<String>| async move {
+            let files = directory.read_records(&paths).await?;
+            let mut versions = Vec::with_capacity(paths.len());
+            for (path, bytes) in paths.into_iter().zip(files) {
+                versions.push(S3Result::Ok((path, bytes.map(RecordVersion::of_local_file))));
+            }
+            S3Result::Ok(stream::iter(versions))
+        };
+        let batches = paths.try_chunks(LOCAL_BATCH_RECORDS).map_err(|error| error.1);
+        batches.map_ok(read).try_buffered(CONCURRENT_READS_MAX).try_flatten().boxed()
     }
 
     /// Fails with a conflict unless the record at `path` has exactly these bytes, or is absent if
@@ -145,18 +191,11 @@ impl BackingStore {
         bytes: Bytes,
         replaces: Option<&RecordVersion>,
     ) -> S3Result<()> {
-        let location = self.full_path(path);
         if let Some(directory) = self.local_directory() {
-            let (lock_file, _queue_guard) = directory.lock(path).await?;
-            self.require_unchanged(path, replaces.map(|it| &it.encrypted_bytes)).await?;
-            let writing = tokio::spawn(directory::put_record_file(
-                Arc::clone(&self.files),
-                location,
-                bytes,
-                lock_file,
-            ));
-            return writing.await.map_err(errors::store_failure)?;
+            let condition = replaces.map_or(RecordCondition::Absent, RecordVersion::as_condition);
+            return directory.change_record(path, condition, Some(bytes)).await;
         }
+        let location = self.full_path(path);
         let mode = if self.is_unconditional {
             self.require_unchanged(path, replaces.map(|it| &it.encrypted_bytes)).await?;
             PutMode::Overwrite
@@ -184,11 +223,8 @@ impl BackingStore {
         let Some(directory) = self.local_directory() else {
             return self.delete_unsynced(path).await;
         };
-        let (lock_file, _queue_guard) = directory.lock(path).await?;
-        if let Some(expected) = expected {
-            self.require_unchanged(path, Some(&expected.encrypted_bytes)).await?;
-        }
-        directory.remove(path, lock_file).await
+        let condition = expected.map_or(RecordCondition::Any, RecordVersion::as_condition);
+        directory.change_record(path, condition, None).await
     }
 
     /// Deletes a file, if it exists, without syncing: after a power failure it may reappear.
@@ -228,15 +264,30 @@ impl BackingStore {
         }
     }
 
-    /// Starts to write a body. The file appears only when the writer is shut down.
-    pub(crate) fn write_body(&self, path: &str, class: Class) -> BufWriter {
+    /// Returns the id for a new body. At least 248 of its bits are random.
+    pub(crate) fn new_body_id(&self) -> Id {
+        let mut id = Id::random();
+        if let Some(directory) = self.local_directory() {
+            id.0[0] = directory.next_body_folder();
+        }
+        id
+    }
+
+    /// Starts to write a body. The store is not touched until there is something to write.
+    pub(crate) fn write_body(&self, path: &str, class: Class) -> BodyWriter {
+        if let Some(directory) = self.local_directory() {
+            return BodyWriter::local(Arc::clone(directory), path.to_owned());
+        }
         let class = Some(self.effective_class(class)).filter(|class| !class.is_standard());
         let attributes = class.into_iter().map(|class| (Attribute::StorageClass, class.name()));
-        let bytes =
-            if self.local_directory().is_some() { LOCAL_PART_BYTES } else { REMOTE_PART_BYTES };
-        BufWriter::with_capacity(Arc::clone(&self.files), self.full_path(path), bytes)
-            .with_attributes(attributes.collect())
-            .with_max_concurrency(CONCURRENT_PARTS_MAX)
+        let writer = BufWriter::with_capacity(
+            Arc::clone(&self.files),
+            self.full_path(path),
+            REMOTE_PART_BYTES,
+        )
+        .with_attributes(attributes.collect())
+        .with_max_concurrency(CONCURRENT_PARTS_MAX);
+        BodyWriter::Remote(Box::new(writer))
     }
 
     /// Returns the actual storage class of a body that was written with the class `written`. They
@@ -270,7 +321,7 @@ fn none_if_not_found<T>(result: Result<T, Error>) -> S3Result<Option<T>> {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use futures::{TryStreamExt as _, future::join_all};
+    use futures::future::join_all;
 
     use super::*;
 
@@ -310,5 +361,32 @@ pub(crate) mod tests {
             paths.skip_through(path(after));
             assert_eq!(paths.into_stream().try_collect::<Vec<_>>().await.unwrap(), expected);
         }
+    }
+
+    #[tokio::test]
+    async fn a_cursor_crosses_the_batches_of_a_large_folder_and_skips_into_its_subfolders() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = local(&folder);
+        let path = |number: usize| match number % 100 {
+            0 => format!("objects/data/{number:04}/11-"),
+            1 => format!("objects/data/{:04}/22-", number - 1),
+            _ => format!("objects/data/{number:04}-"),
+        };
+        let all: Vec<_> = (0..2500).map(path).collect();
+        for file in all.iter().map(|path| folder.path().join(path)) {
+            std::fs::create_dir_all(file.parent().unwrap()).unwrap();
+            std::fs::write(file, "").unwrap();
+        }
+        for step in [0, 1, 99, 1100] {
+            let (mut paths, mut index) = (store.paths("objects/".to_owned()), 0);
+            while index < all.len() {
+                assert_eq!(paths.next().await.unwrap().as_ref(), Some(&all[index]));
+                paths.skip_through(path(index + step));
+                index += step + 1;
+            }
+            assert_eq!(paths.next().await.unwrap(), None);
+        }
+        let paths = store.paths("objects/data/12".to_owned()).into_stream();
+        assert_eq!(paths.try_collect::<Vec<_>>().await.unwrap(), all[1200..1300]);
     }
 }

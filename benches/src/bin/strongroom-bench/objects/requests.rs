@@ -63,7 +63,9 @@ impl Target {
                 let (stem, mut count) = (format!("{}/{caller}", load.folder), 0_u32);
                 while count == 0 || began.elapsed() < load.length {
                     match method {
-                        Method::Put => target.put(&format!("{stem}-{count}"), load.content.clone()).await?,
+                        Method::Put => {
+                            target.put(&format!("{stem}-{count}"), load.content.clone()).await?
+                        }
                         Method::Get => target.get(&format!("{stem}-0"), &load.content).await?,
                     }
                     count += 1;
@@ -94,13 +96,18 @@ impl Target {
 
     /// Lists all `objects` that `fill` has created, and returns the time of those requests. With
     /// `change`, it replaces the content of an object before each page.
-    pub(super) async fn list(&self, objects: usize, change: Option<&Bytes>) -> anyhow::Result<Duration> {
+    pub(super) async fn list(
+        &self,
+        objects: usize,
+        change: Option<&Bytes>,
+    ) -> anyhow::Result<Duration> {
         let (mut time, mut listed, mut resume) = (Duration::ZERO, 0, String::new());
         loop {
             if let Some(content) = change {
                 self.put(&listed_name(listed % objects), content.clone()).await?;
             }
-            let (target, began) = (format!("/{BUCKET}?{resume}list-type=2&prefix=listed-"), Instant::now());
+            let (target, began) =
+                (format!("/{BUCKET}?{resume}list-type=2&prefix=listed-"), Instant::now());
             let page = self.client.s3("GET", &target, &[], "").await?.text().await?;
             time += began.elapsed();
             listed += page.matches("<Key>").count();

@@ -47,14 +47,16 @@ impl SeaweedFs {
             let grpc_port = free_address()?.port();
             server.arg(format!("-{service}.port={port}"));
             server.arg(format!("-{service}.port.grpc={grpc_port}"));
-            sockets.push(env::temp_dir().join(format!("seaweedfs-{service}-grpc-{grpc_port}.sock")));
+            sockets
+                .push(env::temp_dir().join(format!("seaweedfs-{service}-grpc-{grpc_port}.sock")));
         }
         let key = ("bench".to_owned(), format!("{:032x}", rand::random::<u128>()));
         server.env_clear().env("AWS_ACCESS_KEY_ID", &key.0).env("AWS_SECRET_ACCESS_KEY", &key.1);
         let client = AwsClient::new(&fs::read(pki.ca_path())?, address, key)?;
         let log = File::create(folder.join("server.log"))?;
         server.current_dir(folder).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        let started = Self { version: version.to_owned(), client, process: server.spawn()?, sockets };
+        let started =
+            Self { version: version.to_owned(), client, process: server.spawn()?, sockets };
 
         for (path, body) in [(format!("/{bucket}"), ""), (format!("/{bucket}/first"), "first")] {
             let put = || started.client.s3("PUT", &path, &[], body);

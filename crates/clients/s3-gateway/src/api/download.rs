@@ -97,9 +97,16 @@ impl ReadableObject {
         let Self { object, data_keys, lease } = self;
         let content = async {
             let state = gateway.require_readable(&object, &range).await?;
-            content::read_plaintext_range(&gateway.store, data_keys, &object.bodies, range)
-                .await
-                .map(|content| (content, state))
+            let content = match (&object.embedded_body, object.bodies.first()) {
+                (Some(embedded), Some(body)) => {
+                    content::read_embedded_range(&data_keys, *body, embedded, range)
+                }
+                _ => {
+                    content::read_plaintext_range(&gateway.store, data_keys, &object.bodies, range)
+                        .await
+                }
+            };
+            content.map(|content| (content, state))
         };
         let (content, state) = content.await.inspect_err(|error| {
             // If the store itself has moved the object to cold storage, its record has no class.

@@ -276,11 +276,12 @@ pub(super) async fn list_multipart_uploads(
         .account;
     let query = listing_query(call, input.key_marker.as_deref(), input.max_uploads)?;
     let after_id = input.upload_id_marker.filter(|id| !id.is_empty());
-    let prefix =
-        layout::bucket_folder(layout::UPLOADS, &input.bucket) + &layout::name_stem(query.prefix).0;
+    let folder = layout::bucket_folder(layout::UPLOADS, &input.bucket);
+    let mut paths = gateway.store.paths(folder.clone() + &layout::name_stem(query.prefix).0);
+    paths.skip_through(folder + &layout::name_stem(query.after).0);
     // The page is sorted by name and upload id. A common prefix has no id.
     let (mut page, mut is_truncated) = (BTreeMap::new(), false);
-    let mut all = gateway.catalog.scan::<Upload>(prefix).boxed();
+    let mut all = gateway.catalog.read_paths::<Upload>(paths).boxed();
     while let Some((path, upload)) = all.try_next().await? {
         // An upload whose record is damaged is listed too, so that it can be aborted.
         let damaged = || {
@@ -302,6 +303,10 @@ pub(super) async fn list_multipart_uploads(
         }
         if page.len() > query.entries_max {
             is_truncated = page.pop_last().is_some();
+        }
+        // Paths sort as names do, except among the names that were cut to the same stem.
+        if is_truncated && matches!(layout::bucket_and_name_in_path(&path), Some((_, Some(_)))) {
+            break;
         }
     }
     // Unlike in Amazon S3, the last page has no markers. Callers may end their loops on that.

@@ -54,6 +54,7 @@ pub(super) async fn prepare_new_object(
         tags,
         encryption,
         bodies: Vec::new(),
+        embedded_body: None,
         multipart: None,
         class: requested_storage_class(gateway, call)?,
     };

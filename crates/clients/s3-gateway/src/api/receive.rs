@@ -39,6 +39,8 @@ pub(super) struct IncomingContent<'a> {
 pub(super) struct StoredContent {
     /// The id and plaintext size of the file in the object store that holds the content.
     pub(super) body: Body,
+    /// If the body has no file, what the object's record must have in its place.
+    pub(super) embedded_body: Option<String>,
     /// The MD5 of the content in hexadecimal, or, if the encryption hides digests, a value of the
     /// same length that reveals nothing about the content.
     pub(super) etag: String,
@@ -87,7 +89,9 @@ impl<'a> IncomingContent<'a> {
             md5.iter_mut().for_each(|md5| md5.update(piece));
             hasher.iter_mut().chain(&mut crc).for_each(|hasher| hasher.update(piece));
         });
-        let body = content::write_new_body(&gateway.store, keys, *class, content).await?;
+        let may_embed = self.part.is_none() && gateway.store.embeds_small_bodies;
+        let (body, embedded_body) =
+            content::write_new_body(&gateway.store, keys, *class, may_embed, content).await?;
         let (md5, checksum) = (md5.map(Md5::finalize), hasher.map(ChecksumHasher::finish));
         let verified =
             digests::verify_md5(self.expected_md5, md5.unwrap_or_default()).and_then(|()| {
@@ -105,6 +109,6 @@ impl<'a> IncomingContent<'a> {
             let (part, crc) = (self.part.unwrap_or_default(), crc.finish().value);
             encryption.keyed_digest(keys, &format!("{part} {} {crc}", body.bytes))
         });
-        Ok(StoredContent { body, etag: HEXLOWER.encode(&etag), checksum })
+        Ok(StoredContent { body, embedded_body, etag: HEXLOWER.encode(&etag), checksum })
     }
 }

@@ -97,6 +97,7 @@ async fn write_object(
     let received = incoming.store(gateway, &object, &keys).await?;
     object.etag = received.etag;
     (object.bodies, object.checksum) = (vec![received.body], received.checksum);
+    object.embedded_body = received.embedded_body;
     let locked_name = gateway.lock_object_name(bucket, &object.name).await;
     match locked_name.and_then(|locked_name| {
         conditions::require_write_conditions(call, &locked_name).map(|()| locked_name)
@@ -107,7 +108,7 @@ async fn write_object(
             Ok(object)
         }
         Err(error) => {
-            delete_bodies(&gateway.store, &object.bodies).await;
+            delete_bodies(&gateway.store, object.body_files()).await;
             Err(error)
         }
     }

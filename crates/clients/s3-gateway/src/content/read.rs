@@ -3,6 +3,7 @@
 use std::{fs::File, ops::Range, os::unix::fs::FileExt as _, sync::Arc};
 
 use bytes::Bytes;
+use data_encoding::BASE64;
 use futures::{
     StreamExt as _, TryStreamExt as _,
     stream::{self, BoxStream},
@@ -48,6 +49,25 @@ pub(crate) async fn read_plaintext_range(
     let mut batches = stream::iter(touched).then(open).try_flatten().boxed();
     let batches = stream::iter(batches.try_next().await?.map(Ok)).chain(batches);
     Ok(batches.map_ok(|texts| stream::iter(texts).map(Ok)).try_flatten().boxed())
+}
+
+/// Returns the plaintext `plaintext_range` of a body that its object's record has as `embedded`.
+pub(crate) fn read_embedded_range(
+    keys: &ObjectDataKeys,
+    body: Body,
+    embedded: &str,
+    plaintext_range: Range<u64>,
+) -> S3Result<PlaintextStream> {
+    if plaintext_range.is_empty() {
+        return Ok(stream::empty().boxed());
+    }
+    let reader =
+        BodyRangeReader { ciphers: BodyCiphers::new(keys, body.id), body, plaintext_range };
+    let frame = BASE64.decode(embedded.as_bytes()).ok();
+    let frame = frame.filter(|frame| frame.len() as u64 == reader.offset(1));
+    let damaged = || errors::damaged(&layout::body_path(body.id), "the content has another length");
+    let text = reader.decrypt(0, frame.ok_or_else(damaged)?)?;
+    Ok(stream::iter([Ok(text)]).boxed())
 }
 
 /// Returns the bodies that a byte range of their object touches, each with the range within that

@@ -19,7 +19,7 @@ fn text(len: usize) -> Vec<u8> {
 
 async fn put(store: &BackingStore, keys: &ObjectDataKeys, text: &[u8]) -> Body {
     let pieces = text.chunks(50_000).map(|piece| Ok(Bytes::copy_from_slice(piece)));
-    write_new_body(store, keys, <_>::default(), stream::iter(pieces)).await.unwrap()
+    write_new_body(store, keys, <_>::default(), false, stream::iter(pieces)).await.unwrap().0
 }
 
 async fn get(
@@ -81,4 +81,17 @@ async fn cut_reordered_swapped_and_mixed_bodies_are_refused() {
         // Only the last chunk is damaged, and a range before it does not read it.
         assert_eq!(get(&store, keys(layers), &[body], 5..9).await.unwrap(), text[5..9]);
     }
+}
+
+#[tokio::test]
+async fn an_upload_that_breaks_off_leaves_no_file() {
+    let folder = tempfile::tempdir().unwrap();
+    let pieces = [Ok(Bytes::from(text(3 << 20))), Err(entity_too_large())];
+    let store = local(&folder);
+    let written =
+        write_new_body(&store, &keys(1), <_>::default(), true, stream::iter(pieces)).await;
+    assert!(written.is_err());
+    let folders: Vec<_> = fs::read_dir(folder.path().join(layout::BODIES)).unwrap().collect();
+    assert_eq!(folders.len(), 1);
+    assert_eq!(fs::read_dir(folders[0].as_ref().unwrap().path()).unwrap().count(), 0);
 }

@@ -3,18 +3,23 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use data_encoding::BASE64;
 use futures::{Stream, TryStreamExt as _};
-use object_store::buffered::BufWriter;
 use s3s::{S3Error, S3Result, s3_error};
 use strongroom_base::limits::gateway::{BODY_BYTES_MAX, BODY_WRITE_MS_MAX};
-use tokio::{io::AsyncWriteExt as _, time::timeout};
+use tokio::time::timeout;
 
 use super::{BODY_CHUNK_BYTES, BodyCiphers, ObjectDataKeys};
 use crate::{
-    errors, layout,
-    records::{Body, Id},
-    store::{BackingStore, Class},
+    layout,
+    records::Body,
+    store::{BackingStore, BodyWriter, Class},
 };
+
+/// The largest content that is embedded in its object's record. That saves a file and its syncs,
+/// but a listing reads each record whole.
+const EMBEDDED_BYTES_MAX: u64 = 16 * 1024;
+const _: () = assert!(EMBEDDED_BYTES_MAX <= BODY_CHUNK_BYTES as u64, "it must be one chunk");
 
 /// Builds S3's `EntityTooLarge` error for a request that writes more than 5 GiB.
 pub(crate) fn entity_too_large() -> S3Error {
@@ -22,13 +27,16 @@ pub(crate) fn entity_too_large() -> S3Error {
 }
 
 /// Encrypts `plaintext` and stores it durably as a new body. No record refers to the body yet.
+///
+/// With `may_embed`, a small body is not stored, but returned in base64 for its object's record.
 pub(crate) async fn write_new_body(
     store: &BackingStore,
     keys: &ObjectDataKeys,
     class: Class,
+    may_embed: bool,
     plaintext: impl Stream<Item = S3Result<Bytes>> + Unpin,
-) -> S3Result<Body> {
-    let id = Id::random();
+) -> S3Result<(Body, Option<String>)> {
+    let id = store.new_body_id();
     let mut writer = store.write_body(&layout::body_path(id), class);
     let (ciphers, limit) = (BodyCiphers::new(keys, id), Duration::from_millis(BODY_WRITE_MS_MAX));
     let too_slow = |_| {
@@ -41,23 +49,26 @@ pub(crate) async fn write_new_body(
         .await
         .unwrap_or_else(too_slow)
     {
-        Ok(bytes) => {
-            writer.shutdown().await.map(|()| Body { id, bytes }).map_err(errors::store_failure)
+        Ok((bytes, only_frame)) if may_embed && bytes <= EMBEDDED_BYTES_MAX => {
+            Ok((Body { id, bytes }, Some(BASE64.encode(&only_frame))))
+        }
+        Ok((bytes, last_frame)) => {
+            writer.finish(last_frame).await.map(|()| (Body { id, bytes }, None))
         }
         Err(error) => {
-            let _logged = writer.abort().await.map_err(errors::store_failure);
+            writer.abort().await;
             Err(error)
         }
     }
 }
 
-/// Splits an S3 upload's plaintext into chunks, encrypts each and writes it. Returns the plaintext
-/// size.
+/// Splits an S3 upload's plaintext into chunks, encrypts each, and writes all but the last. Returns
+/// the plaintext size, and the last chunk.
 async fn encrypt_body(
     ciphers: &BodyCiphers,
     mut plaintext: impl Stream<Item = S3Result<Bytes>> + Unpin,
-    writer: &mut BufWriter,
-) -> S3Result<u64> {
+    writer: &mut BodyWriter,
+) -> S3Result<(u64, Bytes)> {
     let finish = |mut frame: Vec<u8>, number, last| {
         frame.resize(frame.len() + ciphers.tags_bytes(), 0);
         ciphers.encrypt(number, last, &mut frame);
@@ -74,7 +85,7 @@ async fn encrypt_body(
             // A full chunk is written only when more plaintext arrives, which proves that it is not
             // the last.
             if frame.len() == full {
-                writer.put(finish(frame, number, false)).await.map_err(errors::store_failure)?;
+                writer.append(finish(frame, number, false)).await?;
                 number += 1;
                 frame = Vec::with_capacity(ciphers.frame_bytes());
                 frame.resize(ciphers.heads_bytes(), 0);
@@ -82,6 +93,5 @@ async fn encrypt_body(
             frame.extend_from_slice(&piece.split_to(piece.len().min(full - frame.len())));
         }
     }
-    writer.put(finish(frame, number, true)).await.map_err(errors::store_failure)?;
-    Ok(bytes)
+    Ok((bytes, finish(frame, number, true)))
 }

@@ -187,7 +187,7 @@ async fn check_object(
             Some(StoreCheckFinding::new(&path, None, DAMAGED_RECORD_MESSAGE)),
         ));
     };
-    let mut problem = check_bodies(gateway, &object.encryption, &object.bodies).await?;
+    let mut problem = check_bodies(gateway, &object.encryption, object.body_files()).await?;
     // Read the record again, because the object may have been replaced meanwhile.
     if problem.is_some() {
         let again = gateway.catalog.read::<Object>(&path).await?;

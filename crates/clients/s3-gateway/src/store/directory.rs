@@ -1,40 +1,40 @@
-//! The operations on a local directory that `object_store` lacks: locks for conditional writes,
-//! synced deletions, and sorted listings.
+//! The operations on a local directory that `object_store` lacks, or would spread over several
+//! threads: conditional writes, synced deletions, reads of records, and sorted listings.
 
 use std::{
-    error::Error,
     fs::{self, DirBuilder, File},
-    io::{self, ErrorKind},
-    iter,
+    io::{self, ErrorKind, Read as _},
     os::unix::fs::DirBuilderExt as _,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
     time::SystemTime,
 };
 
 use bytes::Bytes;
-use object_store::{
-    ObjectStore, ObjectStoreExt as _, local::LocalFileSystem, path::Path as Location,
-};
+use object_store::{local::LocalFileSystem, path::Path as Location};
 use rustix::fs::{Mode, OFlags, open as open_at, statvfs};
 use s3s::{S3Result, crypto::Crc32};
-use tokio::sync::{Mutex, MutexGuard};
+use strongroom_base::limits::gateway::{RECORD_BYTES_MAX, SORTED_FOLDERS_BYTES_MAX};
+use tokio::{
+    sync::Mutex,
+    task::{JoinHandle, spawn_blocking},
+};
 
 use super::{
     BackingStore, StoreBackend,
-    folders::{SortedEntries, SortedFolders},
+    durable::{self, FolderSyncs, TEMPORARY_FILE_SEPARATOR, TemporaryFile},
+    folders::{NameBatch, SortedFolders, is_on_local_file_system},
 };
-use crate::{errors, layout};
+use crate::{errors, layout, records::Id};
 
 /// The number of lock files in `locks/`. A path maps to one by its CRC-32, which must be the same
 /// in every version of the gateway.
 const LOCK_FILE_COUNT: usize = 64;
-/// `object_store` writes to a temporary file named after the target, followed by this character and
-/// a number, and then renames it.
-const TEMPORARY_FILE_SEPARATOR: char = '#';
-/// How often a write of a record is attempted if another request keeps removing its folder as
-/// empty.
-const ATTEMPTS_MAX: usize = 4;
+/// How many new bodies in a row go into the same folder, so that they can share its sync.
+const BODIES_IN_A_ROW: usize = 256;
 
 /// The local directory in which an S3 gateway stores its files, with the locks that make writes
 /// conditional.
@@ -43,7 +43,17 @@ pub(crate) struct LocalStoreDirectory {
     path: PathBuf,
     /// One mutex for each lock file, so that at most one thread of this process blocks on it.
     lock_queues: [Mutex<()>; LOCK_FILE_COUNT],
-    folders: Arc<SortedFolders>,
+    folders: SortedFolders,
+    syncs: FolderSyncs,
+    /// Counts the new bodies, from a random start.
+    new_bodies: AtomicUsize,
+}
+
+/// What a record must be like for a change to take place.
+pub(super) enum RecordCondition {
+    Any,
+    Absent,
+    Equal(Bytes),
 }
 
 /// Creates the directory and its lock files, unless they exist.
@@ -60,52 +70,49 @@ pub(super) fn open_local_store(path: &Path) -> anyhow::Result<BackingStore> {
     let directory = LocalStoreDirectory {
         path: path.to_owned(),
         lock_queues: [const { Mutex::const_new(()) }; _],
-        folders: Arc::new(SortedFolders::new()),
+        folders: SortedFolders::new(SORTED_FOLDERS_BYTES_MAX as usize, is_on_local_file_system),
+        syncs: FolderSyncs::default(),
+        new_bodies: AtomicUsize::new(usize::from(Id::random().0[0]) * BODIES_IN_A_ROW),
     };
-    let backend = StoreBackend::Local(Box::new(directory));
+    let backend = StoreBackend::Local(Arc::new(directory));
     Ok(BackingStore {
         files,
         root: String::new(),
         backend,
         is_unconditional: false,
+        embeds_small_bodies: false,
         cold_storage: None,
     })
-}
-
-/// Writes a record. It takes ownership of the lock, which must be held until the write finishes,
-/// even if the caller is cancelled.
-pub(super) async fn put_record_file(
-    files: Arc<dyn ObjectStore>,
-    location: Location,
-    bytes: Bytes,
-    _locked: File,
-) -> S3Result<()> {
-    let mut attempts = 1;
-    loop {
-        match files.put(&location, bytes.clone().into()).await {
-            Err(error) if is_folder_removed_error(&error) && attempts < ATTEMPTS_MAX => {
-                attempts += 1
-            }
-            done => return done.map(drop).map_err(errors::store_failure),
-        }
-    }
-}
-
-/// Whether a write failed because its folder was removed at the same time.
-fn is_folder_removed_error(error: &(dyn Error + 'static)) -> bool {
-    let causes = iter::successors(Some(error), |error| (*error).source());
-    let mut kinds = causes.filter_map(|cause| cause.downcast_ref().map(io::Error::kind));
-    kinds.any(|kind| matches!(kind, ErrorKind::NotFound | ErrorKind::AlreadyExists))
 }
 
 /// Runs file system work on a blocking thread, and converts its failure to an S3 error.
 async fn run_blocking_io<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> S3Result<T> {
-    tokio::task::spawn_blocking(work)
-        .await
-        .map_err(errors::store_failure)?
-        .map_err(errors::store_failure)
+    join_blocking_io(spawn_blocking(work)).await
+}
+
+/// Waits for file system work on a blocking thread, and converts its failure to an S3 error.
+pub(super) async fn join_blocking_io<T>(work: JoinHandle<io::Result<T>>) -> S3Result<T> {
+    work.await.map_err(errors::store_failure)?.map_err(errors::store_failure)
+}
+
+/// Reads the file of a record. One whose size is impossible for a record reads as empty.
+fn read_record_file(path: &Path) -> io::Result<Option<Bytes>> {
+    let Some(mut file) = none_if_not_found(File::open(path))? else { return Ok(None) };
+    let metadata = file.metadata()?;
+    if metadata.is_dir() {
+        return Ok(None);
+    }
+    let len = if metadata.len() <= RECORD_BYTES_MAX { metadata.len() } else { 0 };
+    let mut bytes = vec![0; len as usize];
+    file.read_exact(&mut bytes)?;
+    Ok(Some(bytes.into()))
+}
+
+/// Adds a file's path to its error, for the log.
+fn with_path(path: &Path, error: &io::Error) -> io::Error {
+    io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 
 /// Converts a file system's "not found" error to `None`.
@@ -146,48 +153,115 @@ impl LocalStoreDirectory {
     /// and at most 1 GiB.
     pub(crate) async fn is_nearly_full(&self) -> bool {
         let path = self.path.clone();
-        let disk = tokio::task::spawn_blocking(move || statvfs(&path)).await;
+        let disk = spawn_blocking(move || statvfs(&path)).await;
         disk.ok().and_then(Result::ok).is_some_and(|disk| {
             let [free, all] = [disk.f_bavail, disk.f_blocks].map(|it| it * disk.f_frsize);
             free < (all / 20).clamp(64 << 20, 1 << 30)
         })
     }
 
-    /// Locks `path` against other writers, in all processes.
-    pub(super) async fn lock(&self, path: &str) -> S3Result<(File, MutexGuard<'_, ()>)> {
-        let lock = Crc32::checksum_u32(path.as_bytes()) as usize % LOCK_FILE_COUNT;
-        let queue_guard = self.lock_queues[lock].lock().await;
-        let path = self.path.join(format!("locks/{lock}"));
-        let file =
-            run_blocking_io(move || File::create(path).and_then(|file| file.lock().map(|()| file)));
-        Ok((file.await?, queue_guard))
+    /// Returns where a path of the store is in the file system. As in `object_store`, a segment such
+    /// as `..` is escaped.
+    fn file_path(&self, path: &str) -> PathBuf {
+        self.path.join(Location::from(path).to_string())
     }
 
-    /// Removes a file durably, and then any parent folders that have become empty.
-    pub(super) async fn remove(&self, path: &str, lock_file: File) -> S3Result<()> {
-        let (file, depth) = (self.path.join(path), path.matches('/').count());
+    /// Returns the first byte of a new body's id, which selects its folder.
+    pub(super) fn next_body_folder(&self) -> u8 {
+        (self.new_bodies.fetch_add(1, Relaxed) / BODIES_IN_A_ROW) as u8
+    }
+
+    /// Creates the file that will become `path`. This blocks on the disk.
+    pub(super) fn create_temporary(&self, path: &str) -> io::Result<TemporaryFile> {
+        let target = self.file_path(path);
+        TemporaryFile::create(target.clone(), &self.syncs)
+            .map_err(|error| with_path(&target, &error))
+    }
+
+    /// Gives a file its name, durably. This blocks on the disk.
+    pub(super) fn publish(&self, file: TemporaryFile) -> io::Result<()> {
+        file.publish(&self.syncs)
+    }
+
+    /// Reads records one after the other, on one thread.
+    pub(super) async fn read_records(&self, paths: &[String]) -> S3Result<Vec<Option<Bytes>>> {
+        let files: Vec<_> = paths.iter().map(|path| self.file_path(path)).collect();
         run_blocking_io(move || {
-            let _locked = lock_file;
-            if none_if_not_found(fs::remove_file(&file))?.is_none() {
-                return Ok(());
-            }
-            let folders = file.ancestors().skip(1);
-            if let Some(folder) =
-                folders.clone().find_map(|it| none_if_not_found(File::open(it)).transpose())
-            {
-                folder?.sync_all()?;
-            }
-            let _not_empty = folders.take(depth.saturating_sub(1)).try_for_each(fs::remove_dir);
-            Ok(())
+            let read =
+                |file: &PathBuf| read_record_file(file).map_err(|error| with_path(file, &error));
+            files.iter().map(read).collect()
         })
         .await
     }
 
-    /// Returns the paths in `folder`, which ends with `/`.
-    pub(super) async fn entries(&self, folder: String) -> S3Result<SortedEntries> {
-        let (path, folders) = (self.path.clone(), Arc::clone(&self.folders));
-        run_blocking_io(move || folders.entries(&path, &folder, || time_of_new_file(&path).ok()))
-            .await
+    /// Writes a record durably, or removes it if `bytes` is `None`. Fails with a conflict unless
+    /// `condition` holds. Once the change has begun, it goes on even if the caller is cancelled.
+    pub(super) async fn change_record(
+        self: &Arc<Self>,
+        path: &str,
+        condition: RecordCondition,
+        bytes: Option<Bytes>,
+    ) -> S3Result<()> {
+        let lock = Crc32::checksum_u32(path.as_bytes()) as usize % LOCK_FILE_COUNT;
+        let _queue_guard = self.lock_queues[lock].lock().await;
+        let (directory, path) = (Arc::clone(self), path.to_owned());
+        let is_changed = run_blocking_io(move || {
+            let _locked = directory.lock_file(lock)?;
+            let file = directory.file_path(&path);
+            let changed = directory.change_locked_record(&path, &file, condition, bytes);
+            directory.folders.follow_changes();
+            changed.map_err(|error| with_path(&file, &error))
+        });
+        if is_changed.await? { Ok(()) } else { Err(errors::conflict()) }
+    }
+
+    /// Waits for a lock that excludes other writers, in all processes.
+    fn lock_file(&self, lock: usize) -> io::Result<File> {
+        let path = self.path.join(format!("locks/{lock}"));
+        let opened = File::options().write(true).create(true).truncate(false).open(&path);
+        opened.and_then(|file| file.lock().map(|()| file)).map_err(|error| with_path(&path, &error))
+    }
+
+    /// Changes the record `path`, whose file is `file`. Returns `false` if `condition` does not hold.
+    fn change_locked_record(
+        &self,
+        path: &str,
+        file: &Path,
+        condition: RecordCondition,
+        bytes: Option<Bytes>,
+    ) -> io::Result<bool> {
+        let holds = match condition {
+            RecordCondition::Any => true,
+            RecordCondition::Absent => read_record_file(file)?.is_none(),
+            RecordCondition::Equal(expected) => read_record_file(file)? == Some(expected),
+        };
+        match bytes {
+            _ if !holds => {}
+            Some(bytes) => {
+                let mut temporary = TemporaryFile::create(file.to_owned(), &self.syncs)?;
+                temporary.append(&[bytes])?;
+                temporary.publish(&self.syncs)?;
+            }
+            // The top-level folder stays, even if it is empty.
+            None => {
+                durable::remove(file, path.matches('/').count().saturating_sub(1), &self.syncs)?
+            }
+        }
+        Ok(holds)
+    }
+
+    /// Returns entries of `folder`, which ends with `/`, in ascending order from the name `start` on.
+    pub(super) async fn entries(
+        self: &Arc<Self>,
+        folder: String,
+        start: String,
+    ) -> S3Result<NameBatch> {
+        let directory = Arc::clone(self);
+        run_blocking_io(move || {
+            let Self { path, folders, .. } = &*directory;
+            folders.batch(path, &folder, &start, || time_of_new_file(path).ok())
+        })
+        .await
     }
 
     /// Returns the temporary files of interrupted writes that were last modified before `before`,

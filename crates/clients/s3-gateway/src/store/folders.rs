@@ -1,139 +1,148 @@
 //! Reads the folders of a local store in sorted order. A file system has no such order, so every page
-//! of a listing would read its whole folder. Large folders are therefore kept while they are unchanged.
+//! of a listing would read its whole folder. The names in large folders are therefore kept.
+
+mod kept;
+#[cfg(test)]
+mod tests;
+mod window;
 
 use std::{
-    fs::{self, File},
+    fs::{self, File, FileType},
     io,
-    os::unix::fs::MetadataExt as _,
     path::Path,
-    sync::Arc,
-    time::{Duration, SystemTime},
+    time::{Duration, Instant, SystemTime},
 };
 
 use parking_lot::Mutex;
-use quick_cache::{Weighter, unsync::Cache};
-use strongroom_base::limits::gateway::SORTED_FOLDERS_BYTES_MAX;
 
+pub(super) use self::{kept::is_on_local_file_system, window::NameBatch};
+use self::{
+    kept::{FolderStamp, KeptFolder, KeptFolders},
+    window::NameWindow,
+};
 use super::directory::{may_be_gateway_entry, none_if_not_found};
 
-/// A folder is worth keeping if it has more entries than a page of a listing.
-const LARGE_FOLDER_ENTRIES: usize = 1000;
+/// The number of names that are returned at once, a little more than a page of a listing. A folder
+/// with more entries is worth keeping.
+const BATCH_NAMES: usize = 1024;
+/// How many windows of the largest size fit into the limit on memory. That many very large folders
+/// can be listed at the same time.
+const LARGEST_WINDOWS: usize = 4;
 /// The coarsest step in which a file system dates changes. A second change within it may leave a
 /// folder's time as it is.
 const TIME_STEP: Duration = Duration::from_secs(2);
 
-/// The paths in a folder, in ascending order. The paths of folders end with `/`.
-pub(super) type SortedEntries = Arc<[String]>;
-
-/// The inode of a folder, and the time of its last change in seconds and nanoseconds. No program can
-/// set that time, and every process that adds or removes an entry changes it.
-#[derive(Clone, Copy, PartialEq, Eq)]
-struct FolderStamp(u64, i64, i64);
-
-struct KeptFolder {
-    stamp: FolderStamp,
-    entries: SortedEntries,
+/// Returns the entries of folders in sorted batches. All its methods block on the disk.
+pub(super) struct SortedFolders {
+    /// It stays locked while a large folder is read, so only one such reading takes memory at a time.
+    kept: Mutex<KeptFolders>,
+    window_bytes_max: usize,
+    /// Whether the kernel reports all changes of a folder.
+    can_watch: fn(&File) -> bool,
+    /// The number of entries that were read from the file system.
+    #[cfg(test)]
+    entries_read: std::sync::atomic::AtomicUsize,
 }
-
-#[derive(Clone)]
-struct WeightInBytes;
-
-impl Weighter<String, KeptFolder> for WeightInBytes {
-    fn weight(&self, _: &String, folder: &KeptFolder) -> u64 {
-        folder.entries.iter().map(|path| (path.capacity() + size_of::<String>()) as u64).sum()
-    }
-}
-
-/// The large folders that were listed lately.
-pub(super) struct SortedFolders(Mutex<Cache<String, KeptFolder, WeightInBytes>>);
 
 impl SortedFolders {
-    pub(super) fn new() -> Self {
-        Self(Mutex::new(Cache::with_weighter(SORTED_FOLDERS_BYTES_MAX, WeightInBytes)))
+    pub(super) fn new(bytes_max: usize, can_watch: fn(&File) -> bool) -> Self {
+        Self {
+            kept: Mutex::new(KeptFolders::new(bytes_max)),
+            window_bytes_max: bytes_max / LARGEST_WINDOWS,
+            can_watch,
+            #[cfg(test)]
+            entries_read: 0.into(),
+        }
     }
 
-    /// Returns the present entries of `folder`, which is below `root` and ends with `/`. `now` returns
-    /// the file system's time. This blocks on the disk.
-    pub(super) fn entries(
+    /// Takes the reported changes out of the kernel's queue, so that it does not overflow between two
+    /// pages of a listing.
+    pub(super) fn follow_changes(&self) {
+        if let Some(mut kept) = self.kept.try_lock() {
+            kept.follow_changes();
+        }
+    }
+
+    /// Returns present entries of `folder` from the name `start` on. The folder is below `root`, and
+    /// ends with `/`. `now` returns the file system's time.
+    pub(super) fn batch(
         &self,
         root: &Path,
         folder: &str,
+        start: &str,
         now: impl FnOnce() -> Option<SystemTime>,
-    ) -> io::Result<SortedEntries> {
+    ) -> io::Result<NameBatch> {
         let path = root.join(folder);
         // NFS asks its server for the attributes only when a file is opened.
-        let Some(opened) = none_if_not_found(File::open(&path))? else { return Ok(Arc::from([])) };
-        let metadata = opened.metadata()?;
-        let stamp = FolderStamp(metadata.ino(), metadata.ctime(), metadata.ctime_nsec());
-        if let Some(kept) = self.0.lock().get(folder).filter(|kept| kept.stamp == stamp) {
-            return Ok(Arc::clone(&kept.entries));
+        let Some(opened) = none_if_not_found(File::open(&path))? else {
+            return Ok(NameWindow::new(0).batch(start, 0));
+        };
+        let stamp = FolderStamp::of(&opened)?;
+        let lookup = |kept: &mut KeptFolders, stamp| kept.batch(folder, stamp, start, BATCH_NAMES);
+        if let Some(batch) = self.kept.try_lock().and_then(|mut kept| lookup(&mut kept, stamp)) {
+            return Ok(batch);
+        }
+        // A small folder does not wait while a large one is read.
+        if let (window, true) = self.read(&path, folder, start, BATCH_NAMES)? {
+            return Ok(window.batch(start, BATCH_NAMES));
         }
 
-        let began = std::time::Instant::now();
-        let entries = read_sorted(&path, folder)?;
-        // Every change after the reading began must give the folder another stamp.
-        let changed = SystemTime::UNIX_EPOCH + Duration::from_secs(stamp.1.unsigned_abs() + 1);
-        if entries.len() > LARGE_FOLDER_ENTRIES
-            && now().is_some_and(|now| changed + TIME_STEP + began.elapsed() < now)
-        {
-            let kept = KeptFolder { stamp, entries: Arc::clone(&entries) };
-            self.0.lock().insert(folder.to_owned(), kept);
+        let mut kept = self.kept.lock();
+        let (stamp, began) = (FolderStamp::of(&opened)?, Instant::now());
+        if let Some(batch) = lookup(&mut kept, stamp) {
+            return Ok(batch);
         }
-        Ok(entries)
+        // The watch comes first, so that it reports whatever the reading misses.
+        let watch = if (self.can_watch)(&opened) { kept.watch(&path) } else { None };
+        let read = self.read(&path, folder, start, usize::MAX);
+        let (window, _) = read.inspect_err(|_| kept.release(watch))?;
+        // Without a watch, every change after the reading began must give the folder another stamp.
+        let changed = Duration::from_secs(stamp.changed.0.unsigned_abs() + 1);
+        let settled = SystemTime::UNIX_EPOCH + changed + TIME_STEP;
+        if watch.is_none() && now().is_none_or(|now| now <= settled + began.elapsed()) {
+            // The caller gets all names, so that it need not have the folder read again.
+            return Ok(window.batch(start, usize::MAX));
+        }
+        let batch = window.batch(start, BATCH_NAMES);
+        kept.keep(KeptFolder { folder: folder.to_owned(), path, stamp, watch, window });
+        Ok(batch)
+    }
+
+    /// Reads a folder into a window that covers `start`. Also returns whether the folder has no more
+    /// than `entries_max` entries. Otherwise the reading stops there.
+    fn read(
+        &self,
+        path: &Path,
+        folder: &str,
+        start: &str,
+        entries_max: usize,
+    ) -> io::Result<(NameWindow, bool)> {
+        let mut window = NameWindow::new(self.window_bytes_max);
+        let entries = none_if_not_found(fs::read_dir(path))?.into_iter().flatten();
+        for (index, entry) in entries.enumerate() {
+            if index == entries_max {
+                return Ok((window, false));
+            }
+            #[cfg(test)]
+            self.entries_read.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+            let entry = entry?;
+            let name = entry.file_name();
+            if let Some(name) = name.to_str().filter(|name| may_be_gateway_entry(name)) {
+                window.insert(entry_name(path, folder, name, entry.file_type()?)?, start);
+            }
+        }
+        Ok((window, true))
     }
 }
 
-/// Reads a folder without the metadata of its entries.
-fn read_sorted(path: &Path, folder: &str) -> io::Result<SortedEntries> {
-    let mut paths = Vec::new();
-    for entry in none_if_not_found(fs::read_dir(path))?.into_iter().flatten() {
-        let entry = entry?;
-        let kind = entry.file_type()?;
-        let name = entry.file_name();
-        let Some(name) = name.to_str().filter(|name| may_be_gateway_entry(name)) else {
-            continue;
-        };
-        // A dangling symlink in place of one of our folders is an error, because it may be a disk
-        // that is not mounted.
-        let may_be_folder =
-            || folder.matches('/').count() < 2 || name.bytes().all(|byte| byte.is_ascii_hexdigit());
-        let is_folder = kind.is_dir()
-            || (kind.is_symlink() && may_be_folder() && entry.path().metadata()?.is_dir());
-        paths.push([folder, name, if is_folder { "/" } else { "" }].concat());
-    }
-    paths.sort_unstable();
-    Ok(paths.into())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_large_folder_is_read_again_only_if_it_may_have_changed() {
-        let root = tempfile::tempdir().unwrap();
-        let folder = root.path().join("a");
-        fs::create_dir(&folder).unwrap();
-        for number in 0..=LARGE_FOLDER_ENTRIES {
-            File::create(folder.join(number.to_string())).unwrap();
-        }
-        let folders = SortedFolders::new();
-        let list = |later: Duration| {
-            folders.entries(root.path(), "a/", || Some(SystemTime::now() + later)).unwrap()
-        };
-        let minute = Duration::from_mins(1);
-        assert!(!Arc::ptr_eq(&list(Duration::ZERO), &list(Duration::ZERO)));
-        let kept = list(minute);
-        assert!(kept.is_sorted() && Arc::ptr_eq(&kept, &list(minute)));
-
-        // The pretended minute has not passed, so the change may need to be repeated to get a new time.
-        let time = || fs::metadata(&folder).unwrap().modified().unwrap();
-        let before = time();
-        while time() == before {
-            File::create(folder.join("new")).unwrap();
-            fs::remove_file(folder.join("new")).unwrap();
-        }
-        File::create(folder.join("new")).unwrap();
-        assert_eq!(list(minute).last().unwrap(), "a/new");
-    }
+/// Returns the name under which an entry of `folder` is sorted: with a `/` if it is a folder itself.
+/// `path` is where `folder` is in the file system.
+fn entry_name(path: &Path, folder: &str, name: &str, kind: FileType) -> io::Result<String> {
+    // A dangling symlink in place of one of our folders is an error, because it may be a disk that
+    // is not mounted.
+    let may_be_folder =
+        || folder.matches('/').count() < 2 || name.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let is_folder = kind.is_dir()
+        || (kind.is_symlink() && may_be_folder() && path.join(name).metadata()?.is_dir());
+    Ok([name, if is_folder { "/" } else { "" }].concat())
 }

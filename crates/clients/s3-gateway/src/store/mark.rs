@@ -14,6 +14,9 @@ use crate::{config::StoreConfig, errors, layout};
 
 /// The content of the file that identifies an object store as an S3 gateway's.
 const MARKER_TEXT: &str = "This is the store of a Strongroom S3 gateway.\n";
+/// The content of that file in a directory whose records can contain bodies. Gateways of 0.12.0
+/// can't read such records, so a store that one of them may be serving keeps the other text.
+const EMBEDDING_MARKER_TEXT: &str = "This is the store of a Strongroom S3 gateway. The records of small objects have their content.\n";
 
 /// The error for a location that has no store. Only a person knows whether it should have one.
 const NO_STORE_MESSAGE: &str = "there is none. If it has had objects, mount its disk, or correct store.directory or \
@@ -28,7 +31,9 @@ impl BackingStore {
         let store = Self::open(config).await?;
         let is_new = !store.is_present().await.map_err(errors::to_operator_error)?;
         if is_new {
-            store.write_marker().await.map_err(errors::to_operator_error)?;
+            // A remote store needs a file for each body, to give it a storage class.
+            let text = if config.directory.is_some() { EMBEDDING_MARKER_TEXT } else { MARKER_TEXT };
+            store.write_marker(text).await.map_err(errors::to_operator_error)?;
         }
         Ok(is_new)
     }
@@ -49,17 +54,23 @@ impl BackingStore {
     /// Opens an existing object store for a gateway, and adds the marker file and the lock files if
     /// they are missing.
     pub(crate) async fn adopt(config: &StoreConfig) -> anyhow::Result<Self> {
-        let store = Self::open_existing(config).await?;
+        let mut store = Self::open_existing(config).await?;
         if let Some(path) = &config.directory {
             directory::create_store_directory(path).with_context(|| path.display().to_string())?;
         }
         // A store with buckets may be full or read-only, and works without the marker.
         if !store.is_marked().await.map_err(errors::to_operator_error)?
-            && store.write_marker().await.is_ok()
+            && store.write_marker(MARKER_TEXT).await.is_ok()
         {
             tracing::info!("adopted the store");
         }
         store.require_conditional_writes(config).await?;
+        if config.directory.is_some() {
+            let marker =
+                store.read(layout::MARKER_FILE).await.map_err(errors::to_operator_error)?;
+            store.embeds_small_bodies =
+                marker.is_some_and(|marker| marker.encrypted_bytes == EMBEDDING_MARKER_TEXT);
+        }
         Ok(store)
     }
 
@@ -84,9 +95,8 @@ impl BackingStore {
     }
 
     /// Writes the file that identifies the object store as an S3 gateway's.
-    async fn write_marker(&self) -> S3Result<()> {
-        let written =
-            self.files.put(&self.full_path(layout::MARKER_FILE), MARKER_TEXT.into()).await;
+    async fn write_marker(&self, text: &'static str) -> S3Result<()> {
+        let written = self.files.put(&self.full_path(layout::MARKER_FILE), text.into()).await;
         written.map(drop).map_err(errors::store_failure)
     }
 
@@ -139,7 +149,7 @@ impl BackingStore {
             Some(directory) => directory.now(dry_run).await,
             None if dry_run => Ok(SystemTime::now()),
             None => {
-                self.write_marker().await?;
+                self.write_marker(MARKER_TEXT).await?;
                 let marker =
                     self.metadata(layout::MARKER_FILE).await?.ok_or_else(errors::store_vanished)?;
                 Ok(marker.last_modified.into())
@@ -169,6 +179,11 @@ mod tests {
 
         assert!(BackingStore::create(&config).await.unwrap());
         assert!(!BackingStore::create(&config).await.unwrap());
-        BackingStore::adopt(&config).await.unwrap();
+        assert!(BackingStore::adopt(&config).await.unwrap().embeds_small_bodies);
+
+        // An earlier release has created the store, and may still serve it.
+        fs::write(path.join(layout::MARKER_FILE), MARKER_TEXT).unwrap();
+        assert!(!BackingStore::create(&config).await.unwrap());
+        assert!(!BackingStore::adopt(&config).await.unwrap().embeds_small_bodies);
     }
 }

@@ -1,13 +1,16 @@
 //! Iterates over the paths of the gateway's files in ascending order, and can skip ahead without
 //! reading what it skips.
 
-use std::collections::HashMap;
+use std::{
+    collections::{HashMap, VecDeque},
+    sync::Arc,
+};
 
 use futures::{Stream, stream};
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use s3s::S3Result;
 
-use super::{BackingStore, StoreBackend, folders::SortedEntries};
+use super::{BackingStore, LocalStoreDirectory, StoreBackend, folders::NameBatch};
 use crate::{errors, layout};
 
 /// Iterates in ascending order over the paths of an S3 gateway's files that have a prefix, and can
@@ -21,13 +24,35 @@ pub(crate) struct StorePathCursor<'a> {
     after: String,
     /// The paths of a remote store that are listed but not returned yet, in descending order.
     pending: Vec<String>,
-    /// The folders of a local directory that are being read, outermost first, each with the index of
-    /// its next entry.
-    open_folders: Vec<(SortedEntries, usize)>,
+    /// The folders of a local directory that are being read, outermost first.
+    open_folders: Vec<OpenFolder>,
     /// How the next page of a remote store's listing is requested, or that there is none.
     next_page: NextRemotePage,
     /// The entity tags of the last page of a remote store, by path.
     tags: HashMap<String, String>,
+}
+
+/// A folder of a local directory that is being read.
+struct OpenFolder {
+    /// It ends with `/`.
+    path: String,
+    /// The entries that are not returned yet.
+    rest: NameBatch,
+}
+
+impl OpenFolder {
+    fn new(path: String) -> Self {
+        Self { path, rest: NameBatch { names: VecDeque::new(), next: Some(String::new()) } }
+    }
+
+    /// Returns the least name that an entry needs to be or to contain a path from `start` on. `None`
+    /// if the whole folder is before `start`.
+    fn first_name<'s>(&self, start: &'s str) -> Option<&'s str> {
+        match start.strip_prefix(self.path.as_str()) {
+            Some(inside) => Some(inside.split_inclusive('/').next().unwrap_or_default()),
+            None => (start < self.path.as_str()).then_some(""),
+        }
+    }
 }
 
 /// How the next page of a remote store's listing is requested.
@@ -40,7 +65,7 @@ enum NextRemotePage {
 impl<'a> StorePathCursor<'a> {
     pub(super) fn new(store: &'a BackingStore, prefix: String) -> Self {
         let folder = &prefix[..prefix.rfind('/').map_or(0, |at| at + 1)];
-        let first = store.local_directory().map(|_| (SortedEntries::from([folder.to_owned()]), 0));
+        let first = store.local_directory().map(|_| OpenFolder::new(folder.to_owned()));
         Self {
             store,
             prefix,
@@ -74,14 +99,12 @@ impl<'a> StorePathCursor<'a> {
     /// Skips foreign files.
     pub(crate) async fn next(&mut self) -> S3Result<Option<String>> {
         loop {
-            let listed = self.pending.pop().or_else(|| self.next_local_entry());
-            match (listed, &self.store.backend) {
-                (Some(folder), StoreBackend::Local(directory)) if folder.ends_with('/') => {
-                    let fits = folder.starts_with(&self.prefix) || self.prefix.starts_with(&folder);
-                    if fits && (folder > self.after || self.after.starts_with(&folder)) {
-                        self.open_folders.push((directory.entries(folder).await?, 0));
-                    }
-                }
+            let store = self.store;
+            let listed = match &store.backend {
+                StoreBackend::Local(directory) => self.next_local_file(directory).await?,
+                StoreBackend::Remote(_) => self.pending.pop(),
+            };
+            match (listed, &store.backend) {
                 (Some(path), _)
                     if path > self.after
                         && path.starts_with(&self.prefix)
@@ -100,23 +123,36 @@ impl<'a> StorePathCursor<'a> {
         }
     }
 
-    /// Returns the next entry of the open folders that can be a wanted path, or contain one.
-    fn next_local_entry(&mut self) -> Option<String> {
+    /// Returns the next file of a local directory that can be a wanted path.
+    async fn next_local_file(
+        &mut self,
+        directory: &Arc<LocalStoreDirectory>,
+    ) -> S3Result<Option<String>> {
         let start = std::cmp::max(&self.after, &self.prefix);
-        loop {
-            let (entries, next) = self.open_folders.last_mut()?;
-            // Of the entries up to `start`, only the last can be a folder that reaches beyond it.
-            if entries.get(*next + 1).is_some_and(|entry| entry <= start) {
-                *next = entries.partition_point(|entry| entry <= start) - 1;
+        while let Some(mut folder) = self.open_folders.pop() {
+            let Some(first) = folder.first_name(start) else { continue };
+            let skipped = folder.rest.names.partition_point(|name| name.as_str() < first);
+            folder.rest.names.drain(..skipped);
+            let Some(name) = folder.rest.names.pop_front() else {
+                if let Some(next) = folder.rest.next.take() {
+                    let next = next.max(first.to_owned());
+                    folder.rest = directory.entries(folder.path.clone(), next).await?;
+                    self.open_folders.push(folder);
+                }
+                continue;
+            };
+            let path = format!("{}{name}", folder.path);
+            // All later entries are beyond the prefix, too.
+            if path > self.prefix && !path.starts_with(&self.prefix) {
+                continue;
             }
-            let is_in_range =
-                |entry: &&String| **entry < self.prefix || entry.starts_with(&self.prefix);
-            if let Some(entry) = entries.get(*next).filter(is_in_range) {
-                *next += 1;
-                return Some(entry.clone());
+            self.open_folders.push(folder);
+            if !path.ends_with('/') {
+                return Ok(Some(path));
             }
-            self.open_folders.pop();
+            self.open_folders.push(OpenFolder::new(path));
         }
+        Ok(None)
     }
 
     /// Requests the next page of a remote object store's listing, and queues its paths and entity

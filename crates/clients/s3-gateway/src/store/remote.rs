@@ -116,6 +116,7 @@ fn remote_store(remote: impl ObjectStore + PaginatedListStore, root: String) -> 
         root,
         backend: StoreBackend::Remote(remote),
         is_unconditional: false,
+        embeds_small_bodies: false,
         cold_storage: None,
     }
 }

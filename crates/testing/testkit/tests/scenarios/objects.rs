@@ -6,6 +6,7 @@ mod habits;
 mod long_upgrade;
 mod parameters;
 mod rights;
+mod small_objects;
 mod stores;
 mod suffixed_etags;
 
@@ -24,6 +25,8 @@ use strongroom_testkit::{
 const PATIENCE: Duration = Duration::from_mins(1);
 /// In every content, also in that of the programs.
 const CANARY: &str = "PLAINTEXT-CANARY";
+/// The largest content that a directory store puts into the object's record, instead of a file.
+const EMBEDDED_BYTES_MAX: usize = 16 * 1024;
 
 type Site = crate::site::Site<Props>;
 
@@ -102,6 +105,11 @@ fn files(folder: &Path) -> Vec<PathBuf> {
 /// About so many bytes, different for each `mark`.
 fn content(mark: usize, bytes: usize) -> Vec<u8> {
     format!("{CANARY} {mark:09} ").repeat(bytes / 27 + 1).into_bytes()
+}
+
+/// Content that is just large enough for a file of its own, different for each `mark`.
+fn content_of_a_file(mark: usize) -> Vec<u8> {
+    content(mark, EMBEDDED_BYTES_MAX)
 }
 
 /// The settings of a gateway in front of `store`, with `more` in the section `[store]`. They end

@@ -21,12 +21,12 @@ async fn a_copy_of_a_live_store_keeps_what_was_replaced_meanwhile_and_a_check_fi
     let site = Site::new("s3-copy", 1, "").await;
     let (store, copy) = (site.gateway.store(), site.gateway.folder().join("copy"));
     for path in ["/data/replaced", "/data/deleted"] {
-        site.put(path, Sse::Kms, b"old").await.unwrap();
+        site.put(path, Sse::Kms, &content_of_a_file(0)).await.unwrap();
     }
     for records in ["buckets", "objects"] {
         copy_folder(&store.join(records), &copy.join(records)).unwrap();
     }
-    site.put("/data/replaced", Sse::Kms, b"newer").await.unwrap();
+    site.put("/data/replaced", Sse::Kms, &content_of_a_file(1)).await.unwrap();
     site.client.s3("DELETE", "/data/deleted", &[], "").await.unwrap();
     let check = format!("--set store.directory={} check", copy.display());
     site.says(&check, 1, "problem: s3://data/replaced");
@@ -46,7 +46,7 @@ async fn foreign_and_damaged_files_block_nothing_and_a_dry_run_changes_nothing()
     let site = Site::new("s3-foreign", 1, "").await;
     let (client, store) = (&site.client, site.gateway.store());
     for path in ["/data/a", "/data/b"] {
-        site.put(path, Sse::Kms, b"content").await.unwrap();
+        site.put(path, Sse::Kms, &content_of_a_file(0)).await.unwrap();
     }
     let damaged = client.upload_parts("/data/c", Sse::S3, "", b"part").await.unwrap();
     let intact = client.upload_parts("/data/d", Sse::S3, "", b"part").await.unwrap();
@@ -145,7 +145,7 @@ mod extended {
         clock.set(3 * 86_400).unwrap();
         // A body whose record is not written yet.
         for path in ["/data/a", "/data/b"] {
-            site.put(path, Sse::S3, b"content").await.unwrap();
+            site.put(path, Sse::S3, &content_of_a_file(0)).await.unwrap();
         }
         fs::remove_file(site.files("objects").remove(0)).unwrap();
         let shell = CliRunner::new(&site.cluster, &site.tenant.user).with_env(clock.environment());

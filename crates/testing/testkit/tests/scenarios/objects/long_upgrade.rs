@@ -21,6 +21,11 @@ const MD5_OF_A: &str = "DMF1ucDxtqgxw5niaXcmYQ==";
 async fn an_old_and_a_new_gateway_share_a_store() {
     let Some(program) = earlier_program() else { return };
     let site = Site::new("s3-old-gateway", 1, "").await;
+    // `s3 init` of this program creates a store that the old one can't read. Without its marker, the
+    // store is like one of an earlier release.
+    site.gateway.kill();
+    std::fs::remove_file(site.gateway.store().join("strongroom-s3-store")).unwrap();
+    site.gateway.restart().await.unwrap();
     let settings = format!("store.directory = {:?}", site.gateway.store());
     let gateway = GatewayProcess::start(&site.cluster, 2, &site.token, &settings).await.unwrap();
     gateway.kill();

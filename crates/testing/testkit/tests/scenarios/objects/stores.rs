@@ -79,7 +79,7 @@ async fn the_whole_store_is_read_after_a_rewrap_and_the_retirement_of_old_versio
     };
     client.s3("PUT", "/empty", &[], "").await.unwrap();
     client.s3("PUT", "/data?tagging=", &[], TAGS).await.unwrap();
-    site.put("/data/S3", Sse::S3, b"replaced").await.unwrap();
+    site.put("/data/S3", Sse::S3, &content_of_a_file(0)).await.unwrap();
     for sse in Sse::ALL {
         site.put(&format!("/data/{sse:?}"), sse, b"content").await.unwrap();
     }
@@ -164,7 +164,7 @@ mod extended {
         let client = &site.client;
         for sse in Sse::ALL {
             for (mark, path) in ["/data/a", "/data/b"].into_iter().enumerate() {
-                site.put(path, sse, &content(mark, 1000)).await.unwrap();
+                site.put(path, sse, &content_of_a_file(mark)).await.unwrap();
             }
             bodies_come_to(&site, 2).await;
             for files in [site.files("objects"), site.files("bodies")] {
@@ -172,7 +172,7 @@ mod extended {
                 refused(client.download("/data/a", sse).await, DAMAGED);
                 swap(&files);
             }
-            assert!(client.download("/data/a", sse).await.unwrap() == content(0, 1000));
+            assert!(client.download("/data/a", sse).await.unwrap() == content_of_a_file(0));
         }
         for record in [site.files("objects").remove(0), site.files("buckets").remove(0)] {
             let whole = fs::read(&record).unwrap();

@@ -62,3 +62,30 @@ async fn a_remote_store_is_asked_only_for_what_can_have_changed() {
     );
     site.finish_with_gateway().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_page_of_uploads_reads_only_records_near_it() {
+    const PAGE: usize = 7;
+    let store = FakeObjectStore::start().await.unwrap();
+    let site = Site::new("s3-upload-pages", 1, &remote_store_settings(&store, "")).await;
+    // The paths of the long names are cut, and so do not sort as the names do.
+    let long = "x".repeat(400);
+    let names: Vec<_> = (0..90)
+        .map(|number| format!("a{number:02}"))
+        .chain((0..10).map(|number| format!("b{long}{number}")))
+        .chain((0..10).map(|number| format!("c{number}")))
+        .collect();
+    for name in &names {
+        site.client.s3("POST", &format!("/data/{name}?uploads="), &[], "").await.unwrap();
+    }
+    let mut after = "0";
+    for expected in names.chunks(PAGE) {
+        let target = format!("/data?key-marker={after}&max-uploads={PAGE}&uploads=");
+        let before = store.requests();
+        assert_eq!(site.client.s3_texts("GET", &target, &[], "Key").await.unwrap(), expected);
+        // The gateway reads some records ahead, and those of the previous page may arrive late.
+        assert!(store.requests() - before < 90, "{}", store.requests() - before);
+        after = expected.last().unwrap();
+    }
+    site.finish_with_gateway().await;
+}
