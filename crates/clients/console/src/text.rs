@@ -33,11 +33,7 @@ pub(crate) fn now_ms() -> u64 {
 
 /// Formats a count with its noun, such as `1 key` or `2 keys`.
 pub(crate) fn plural(count: u64, what: &str) -> String {
-    match (count, what.strip_suffix('y').filter(|it| !it.ends_with(['a', 'e', 'o']))) {
-        (1, _) => format!("1 {what}"),
-        (_, Some(stem)) => format!("{} {stem}ies", number(count)),
-        _ => format!("{} {what}s", number(count)),
-    }
+    strongroom_base::text::plural(number(count), what)
 }
 
 /// Formats a number with thin spaces between thousands.

@@ -11,7 +11,7 @@ use std::{
 };
 
 use futures::future::join_all;
-use strongroom_base::UnixMillis;
+use strongroom_base::{UnixMillis, text::plural};
 use strongroom_node::{
     clock::WallClock,
     config::Config,
@@ -97,7 +97,7 @@ fn check_disk_space(config: &Config, free: u64, full_in_ms: Option<u64>) -> Find
     // A forecast beyond ten years is meaningless.
     let forecast = full_in_ms
         .filter(|ms| *ms < 3650 * DAY_MS)
-        .map(|ms| format!(", full in {} days", ms / DAY_MS))
+        .map(|ms| format!(", full in {}", plural(ms / DAY_MS, "day")))
         .unwrap_or_default();
     let is_ok =
         free / 4 > config.limits.disk_reserve_bytes && full_in_ms.is_none_or(|ms| ms > 30 * DAY_MS);
@@ -130,7 +130,8 @@ fn check_failure_tolerance(voters: usize, serving: usize, is_starved: bool) -> F
 /// Reports for `doctor` how long the node's TLS certificates stay valid. The check fails if there
 /// is an expiry warning.
 fn check_certificate_expiry(not_after: UnixMillis, notices: &[String], now: UnixMillis) -> Finding {
-    let days = format!("valid for {} more days", not_after.0.saturating_sub(now.0) / DAY_MS);
+    let days =
+        format!("valid for {}", plural(not_after.0.saturating_sub(now.0) / DAY_MS, "more day"));
     let message = if notices.is_empty() { days } else { notices.join("; ") };
     finding(
         "certificates",
@@ -300,8 +301,8 @@ fn check_recovery(core: &NodeCore) -> Vec<Finding> {
             )
         } else {
             let age = format!(
-                "the latest is {} hours old",
-                now.0.saturating_sub(backups.last.0) / 3_600_000
+                "the latest is {} old",
+                plural(now.0.saturating_sub(backups.last.0) / 3_600_000, "hour")
             );
             finding(
                 "backups",

@@ -98,7 +98,7 @@ impl RegionSyncError {
     /// reached the other region.
     pub fn to_status(&self) -> Status {
         match self {
-            Self::NotConfigured => errors::invalid_argument("replica_region", &self.to_string()),
+            Self::NotConfigured => errors::invalid_value("replica_region", &self),
             // The other region refused something in the caller's request, such as a policy.
             Self::Remote(error) if error.code() == tonic::Code::InvalidArgument => {
                 errors::invalid_message(Reason::InvalidReplica, &self.to_string())

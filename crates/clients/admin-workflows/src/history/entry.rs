@@ -2,6 +2,8 @@
 
 use serde::Serialize;
 
+use strongroom_base::text::plural;
+
 use crate::{
     changes::diff,
     search::{caller, subject},
@@ -86,7 +88,9 @@ impl From<&Change> for ChangeHistoryEntry {
     fn from(change: &Change) -> Self {
         let missing = match (change.counted, change.omitted) {
             (0, 0) => String::new(),
-            (0, omitted) => format!("{omitted} further differences did not fit the journal"),
+            (0, omitted) => {
+                format!("{} did not fit the journal", plural(omitted, "further difference"))
+            }
             (counted, _) => format!(
                 "at least {counted} changes of this hour were only counted, because the person's share of the journal is full"
             ),

@@ -10,6 +10,7 @@ use strongroom_admin_workflows::{
     changes::{self, CompletedChange, PendingChangeDescription},
     removal::{Outcome, end_state_of_change},
 };
+use strongroom_base::text::plural;
 use strongroom_client::proto::{
     self, ApproveChangeRequest, ListPendingChangesRequest, ListPendingChangesResponse,
     RejectChangeRequest, SetApprovalRuleRequest,
@@ -219,7 +220,10 @@ pub(crate) async fn run(command: ApprovalCommand, session: CommandSession) -> an
             await_change(output, "setting the rule", client.set_approval_rule(request)).await?;
             match rule {
                 ApprovalRuleArg::On => {
-                    format!("a second person must approve changes, within {hours} hours")
+                    format!(
+                        "a second person must approve changes, within {}",
+                        plural(hours, "hour")
+                    )
                 }
                 ApprovalRuleArg::Off => "one person is enough for each change".to_owned(),
             }
@@ -306,7 +310,9 @@ async fn print_pending_changes(
         });
     }
     output.print_text(match required {
-        true => format!("a second person must approve changes, within {valid_hours} hours"),
+        true => {
+            format!("a second person must approve changes, within {}", plural(valid_hours, "hour"))
+        }
         false => "one person is enough for each change".to_owned(),
     })?;
     for change in changes {

@@ -11,6 +11,7 @@ use anyhow::{Context as _, bail};
 use clap::{Args, builder::ArgPredicate};
 use data_encoding::HEXLOWER;
 use serde::Serialize;
+use strongroom_base::text::plural;
 use strongroom_client::{
     Client, Error,
     proto::{ConfirmInitRequest, InitRequest, InitResponse, NodeState},
@@ -408,8 +409,9 @@ fn confirm_printing_shares(is_confirmed: bool, shares: u32) -> anyhow::Result<()
         bail!("the shares would be printed, only once: confirm with --yes, or use --share-dir");
     }
     eprint!(
-        "This prints {shares} shares and the administrator's token, only once. Make sure that nobody \
-         else can see the screen. Continue? [y/N] "
+        "This prints {} and the administrator's token, only once. Make sure that nobody \
+         else can see the screen. Continue? [y/N] ",
+        plural(shares, "share")
     );
     let mut answer = String::new();
     io::stdin().lock().read_line(&mut answer).context("can't read the answer")?;

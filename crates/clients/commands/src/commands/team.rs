@@ -232,7 +232,7 @@ async fn require_unclaimed(
         + policy::fetch_all_policies(session, &path).await?.len();
     ensure!(
         on_path == 0,
-        "{on_path} users, roles, groups or policies are on {path} already: choose another name"
+        "users, roles, groups or policies are on {path} already ({on_path} in all): choose another name"
     );
 
     if adopts_keys { Ok(()) } else { require_no_tagged_keys(session, team).await }

@@ -71,7 +71,7 @@ impl CertificatesService {
 }
 
 fn parse_node_id(id: u64) -> Result<NodeId, Status> {
-    NodeId::new(id).map_err(|error| errors::invalid_argument("node_id", &error.to_string()))
+    NodeId::new(id).map_err(|error| errors::invalid_value("node_id", &error))
 }
 
 serve!(CertificatesService: certificates_server::Certificates);
@@ -88,8 +88,9 @@ impl CertificatesService {
         // Wipe the private key on every path.
         let private_key = Zeroizing::new(private_key);
         require_permission(&self.core, &caller, Operation::SetCertificateAuthority).await?;
-        let refused =
-            |field, error: pem::PemError| errors::invalid_argument(field, &error.to_string());
+        let refused = |field, error: pem::PemError| {
+            errors::invalid_argument(field, &format!("can't be read: {error}"))
+        };
         let mut found = pem::certificates(certificate.as_bytes())
             .map_err(|error| refused("certificate", error))?;
         let certificate = found.swap_remove(0);

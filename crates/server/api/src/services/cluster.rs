@@ -101,7 +101,7 @@ impl ClusterService {
 }
 
 fn parse_node_id(field: &'static str, id: u64) -> Result<NodeId, Status> {
-    NodeId::new(id).map_err(|error| errors::invalid_argument(field, &error.to_string()))
+    NodeId::new(id).map_err(|error| errors::invalid_value(field, &error))
 }
 
 /// Parses whether a request is about the keyring's epochs for rows (barrier) or those for audit

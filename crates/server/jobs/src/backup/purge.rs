@@ -8,7 +8,7 @@ pub(super) mod preview;
 use std::sync::Arc;
 
 use anyhow::{Context as _, bail, ensure};
-use strongroom_base::{KeyId, LogIndex, UnixMillis};
+use strongroom_base::{KeyId, LogIndex, UnixMillis, text::plural};
 use strongroom_model::{self as model, DecisionContext, DeletedKey, ScheduledBackups};
 use strongroom_node::{
     commit::internal_transactions, core::NodeCore, membership::restore::losses::MATERIAL_TABLES,
@@ -189,7 +189,7 @@ impl Purge<'_> {
             "the new backup could not be recorded"
         );
         if let Some(problem) = problem {
-            bail!("{deleted} backups were deleted, but not all files: {problem}");
+            bail!("deleted {}, but not all files: {problem}", plural(deleted, "backup"));
         }
         Ok(deleted.try_into()?)
     }

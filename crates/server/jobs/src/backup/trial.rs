@@ -8,7 +8,7 @@ use std::{io::Read, path::Path, sync::Arc};
 use anyhow::{Context as _, anyhow, bail, ensure};
 use strongroom_backup_format::BackupPreamble;
 use strongroom_barrier::{SealConfig, UnsealProgress, UnsealStep, Unsealed};
-use strongroom_base::{ClusterId, KeyId, KeyVersion, NodeId, limits};
+use strongroom_base::{ClusterId, KeyId, KeyVersion, NodeId, limits, text::plural};
 use strongroom_model::{ClusterInfo, Key, KeyOrigin, RowId, RowTable, TypedRow};
 use strongroom_node::{
     commit::errors,
@@ -80,8 +80,8 @@ impl TrialRestore {
         self.compared_seals.push(config);
         ensure!(
             shares.len() >= seal.threshold.into(),
-            "there was a rekey: also give {} shares of seal epoch {}",
-            seal.threshold,
+            "there was a rekey: also give {} of seal epoch {}",
+            plural(seal.threshold, "share"),
             seal.seal_epoch.0
         );
         let (unsealed, cluster) = unwrap_backup_keyring(&later, &shares)?;

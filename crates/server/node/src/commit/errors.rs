@@ -36,6 +36,14 @@ pub fn refused(refusal: &Refusal) -> Status {
     error_status(code, refusal.reason(), refusal.to_string(), refusal.metadata(), None)
 }
 
+/// Like [`invalid_argument`], for an `error` whose text has its own subject, so that the field's name
+/// must not precede it.
+#[must_use]
+pub fn invalid_value(field: &'static str, error: &dyn std::fmt::Display) -> Status {
+    let metadata = [("field", field.to_owned())];
+    error_status(Code::InvalidArgument, Reason::InvalidArgument, error.to_string(), metadata, None)
+}
+
 /// Adds to the error of a rehearsed step which step of its plan that was.
 #[must_use]
 pub fn of_plan_step(status: &Status, step_number: usize, operation: &str) -> Status {

@@ -7,7 +7,7 @@ use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
 use strongroom_audit::{AuditFact, Operation};
 use strongroom_barrier::Share;
-use strongroom_base::{Revision, limits};
+use strongroom_base::{Revision, limits, text::plural};
 use strongroom_model::{self as model, ClusterInfo, SealConfig, facts};
 use strongroom_share_encryption::ShareRecipient;
 use strongroom_state::TransactionVerdict;
@@ -254,8 +254,11 @@ pub fn warnings(core: &NodeCore) -> Vec<OperatorWarning> {
     let (mut warnings, proved) =
         (Vec::new(), seal.count_recently_verified_shares(core.cluster.time.present()));
     if proved < seal.threshold.into() && revisions.unseal_mark != Revision::ABSENT {
-        let problem =
-            format!("{proved} shares were proved within a year, but {} are needed", seal.threshold);
+        let problem = format!(
+            "{} proved within a year, but the threshold is {}",
+            plural(proved, "share") + if proved == 1 { " was" } else { " were" },
+            seal.threshold
+        );
         let advice = "each holder runs `strongroom share verify`";
         warnings.push(OperatorWarning::new(Kind::Holders, problem, advice));
     }

@@ -61,7 +61,7 @@ pub async fn init(
     let administrator =
         PrincipalName::new("administrator_name", name).map_err(refusal_to_status)?;
     let scheme = ShareScheme::new(request.shares, request.threshold)
-        .map_err(|error| errors::invalid_argument("threshold", &error.to_string()))?;
+        .map_err(|error| errors::invalid_value("threshold", &error))?;
     let (deadline, receivers) =
         (caller.deadline().0, InitReceivers::from_request(core, &request, scheme).await?);
     migration::require_no_older_member(core).await?;
@@ -178,7 +178,7 @@ fn prepare_init(
         threshold: threshold.into(),
     };
     let initialised = barrier::initialise(init_request, &mut OsEntropy)
-        .map_err(|error| errors::invalid_argument("threshold", &error.to_string()))?;
+        .map_err(|error| errors::invalid_value("threshold", &error))?;
     let cluster = ClusterInfo {
         id: core.config.cluster.id,
         history: HistoryId::from_random(random_id()),

@@ -2,6 +2,7 @@
 
 use anyhow::{Context as _, ensure};
 use serde_json::json;
+use strongroom_base::text::plural;
 use strongroom_commands::{
     commands::{
         EXIT_SUCCESS,
@@ -72,7 +73,7 @@ async fn run_sweep(config: Config, sweep: SweepOptions, output: Output) -> anyho
     print_s3_result(
         output,
         &swept,
-        &format!("{verb} {} files with {} bytes.", swept.files, swept.bytes),
+        &format!("{verb} {} with {}.", plural(swept.files, "file"), plural(swept.bytes, "byte")),
     )?;
     ensure!(
         swept.damaged.is_empty() || sweep.give_up_damaged,
@@ -96,8 +97,10 @@ async fn run_store_check(config: Config, output: Output) -> anyhow::Result<u8> {
     let lines: String =
         checked.warnings.iter().map(|it| line("warning", it)).chain(problems).collect();
     let text = format!(
-        "{lines}Checked {} buckets, {} objects and {} uploads.",
-        checked.buckets, checked.objects, checked.uploads
+        "{lines}Checked {}, {} and {}.",
+        plural(checked.buckets, "bucket"),
+        plural(checked.objects, "object"),
+        plural(checked.uploads, "upload")
     );
     print_s3_result(output, &checked, &text)?;
     ensure!(

@@ -2,6 +2,7 @@
 //! general sentence with its values, so that no change is left out.
 
 use serde_json::Value;
+use strongroom_base::text::plural;
 use strongroom_operations::{JournalProperty, ObjectKind};
 
 use super::{ChangeDetail, ChangeWording, principal};
@@ -111,8 +112,8 @@ impl ChangeWording {
                 [object, value(first)],
             ),
             (P::ApprovalRule, None, Some(hours)) => Sentence::new(
-                "required a second person's approval, within {} hours",
-                [value(hours)],
+                "required a second person's approval, within {}",
+                [value(&plural(hours, "hour"))],
             ),
             (P::ApprovalRule, _, None) => Sentence::new("stopped requiring a second person", []),
             (P::SealedAll, _, Some(_)) => Sentence::new("sealed all nodes", []),

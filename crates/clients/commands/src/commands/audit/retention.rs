@@ -5,6 +5,7 @@ use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use indicatif::HumanBytes;
 use serde_json::json;
 use strongroom_admin_workflows::units::parse_size;
+use strongroom_base::text::plural;
 use strongroom_client::proto::{
     AuditArchive, AuditRetention, GetAuditSettingsRequest, GetAuditSettingsResponse,
     SetAuditArchiveRequest, SetAuditRetentionRequest,
@@ -159,7 +160,7 @@ async fn print_audit_settings(session: &CommandSession) -> anyhow::Result<()> {
     let since = time_text(settings.first_committed_ms);
     let mut facts = vec![(
         "on each node",
-        format!("{events} events since {since}, about {bytes}"),
+        format!("{} since {since}, about {bytes}", plural(events, "event")),
         CellTone::Plain,
     )];
     let is_archiving = settings.archive.is_some() && !settings.archive_rests;
@@ -211,7 +212,7 @@ async fn print_audit_settings(session: &CommandSession) -> anyhow::Result<()> {
             facts.push(("archive", location, CellTone::Plain));
             facts.push((
                 "not archived yet",
-                format!("{} events", next_sequence - unarchived_sequence),
+                plural(next_sequence - unarchived_sequence, "event"),
                 CellTone::Plain,
             ));
             let choice =

@@ -6,6 +6,7 @@ use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::json;
+use strongroom_base::text::plural;
 use strongroom_client::proto::{LostVersion, RestorePreview};
 use strongroom_operations::Operation;
 use strongroom_restore_plan::{
@@ -104,7 +105,7 @@ pub(crate) async fn run(
             "another branch continues this one. Without its files, points before the fork can't be restored",
         );
     }
-    let warning = format!("this deletes {} files of branch {id}", to_delete.len());
+    let warning = format!("this deletes {} of branch {id}", plural(to_delete.len(), "file"));
     confirm_loss(&warning, "Delete?", args.yes, "--yes").context("nothing was deleted")?;
 
     let deletions = stream::iter(&to_delete).map(async |path| {
@@ -116,7 +117,7 @@ pub(crate) async fn run(
         output
             .json(&lost.add_to_json(json!({ "branch": id, "deleted_files": to_delete.len() })))?;
     }
-    output.print_text(format!("Deleted {} files of branch {id}.", to_delete.len()))?;
+    output.print_text(format!("Deleted {} of branch {id}.", plural(to_delete.len(), "file")))?;
     if branch.is_leaf()
         && branch.truncated_to(branch.shared_through).last_index() > 0
         && siblings(&timelines, branch).next().is_none()

@@ -56,7 +56,9 @@ impl PoliciesService {
             })?;
         }
         if !ca.trim().is_empty() {
-            let problem = |error: pem::PemError| errors::invalid_argument("ca", &error.to_string());
+            let problem = |error: pem::PemError| {
+                errors::invalid_argument("ca", &format!("can't be read: {error}"))
+            };
             pem::certificates(ca.as_bytes()).map_err(problem)?;
         }
         let operation = Operation::PutIdentityProvider;

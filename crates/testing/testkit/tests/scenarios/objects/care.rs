@@ -97,7 +97,7 @@ async fn a_command_that_can_not_do_its_work_fails() {
     fs::write(&token, format!("{id}.{secret}")).unwrap();
 
     let as_reader = format!("--set cluster.token_file={}", token.display());
-    site.says(&format!("{as_reader} check"), 0, "1 buckets");
+    site.says(&format!("{as_reader} check"), 0, "1 bucket,");
     site.says(&format!("{as_reader} rewrap"), 1, "nothing was rewrapped");
     site.says("--check-config rewrap", 1, "can't be used with a subcommand");
     assert_eq!(site.command(&["rewrap"]).unwrap()["records"], 1);
@@ -132,7 +132,7 @@ mod extended {
         site.gateway.restart().await.unwrap();
         assert!(store.join("strongroom-s3-store").exists());
         site.says("init", 0, "exists already");
-        site.says("check", 0, "1 objects");
+        site.says("check", 0, "1 object and");
         site.finish_with_gateway().await;
     }
 
@@ -152,7 +152,7 @@ mod extended {
         let sweep = format!("s3 --config {} sweep", site.gateway.config().display());
         shell.with_env([("NO_FAKE_STAT", "1")]).expect_output(&sweep, 0, "Deleted 0 files");
         make_old(&site);
-        site.says("sweep", 0, "Deleted 1 files");
+        site.says("sweep", 0, "Deleted 1 file with");
         fs::remove_dir_all(site.gateway.store().join("objects")).unwrap();
         for command in ["sweep", "check"] {
             site.says(command, 1, "is the folder objects/ missing?");

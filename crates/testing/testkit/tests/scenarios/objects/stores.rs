@@ -213,7 +213,7 @@ mod extended {
         assert_eq!(site.command(&["sweep", "--dry-run"]).unwrap()["files"], 2);
         // While records are damaged, every body stays.
         swap(&site.files("objects"));
-        site.says("sweep", 1, "Deleted 1 files with 0 bytes");
+        site.says("sweep", 1, "Deleted 1 file with 0 bytes");
         swap(&site.files("objects"));
         assert_eq!(site.command(&["sweep"]).unwrap()["files"], 1);
         assert_eq!(site.files("bodies").len(), 3);

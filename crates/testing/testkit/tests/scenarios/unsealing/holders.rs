@@ -184,7 +184,7 @@ mod extended {
         );
         site.cluster.node(1).wait_warning("holders", true).await.unwrap();
         site.says(&format!("share verify {}", share("out", "alice")), 0, "");
-        site.says("status", 0, "1 shares were proved within a year");
+        site.says("status", 0, "1 share was proved within a year");
         site.says(&format!("share verify {}", share("out", "carol")), 0, "");
         site.cluster.node(3).wait_warning("holders", false).await.unwrap();
         let metrics = site.cluster.node(3).fetch("/metrics").await.unwrap().1;
