@@ -30,6 +30,7 @@ mod names;
 mod objects;
 mod plans;
 mod policies;
+mod preconditions;
 mod recovery;
 mod refusals;
 mod retirement;

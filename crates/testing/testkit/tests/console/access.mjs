@@ -133,7 +133,7 @@ export const manageGroupsAndRoles = async ({ token, orders }) => {
   await page.locator("select[name=policy]").selectOption("shop");
   await click(page, "Attach");
   await sees(page, "The role has the policy.");
-  await page.getByLabel("Longest session, hours").fill("4");
+  await page.getByLabel("Longest session").fill("4h");
   await click(page, "Save");
   await sees(page, "The role is changed.");
   const role = strongroom(token, "role", "show", "night-shift");
