@@ -148,7 +148,7 @@ export const importMaterial = async (cluster) => {
   await check(page);
   const material = { name: "material.bin", mimeType: "application/octet-stream", buffer: randomBytes(32) };
   await page.getByLabel("File with the material").setInputFiles(material);
-  await page.getByLabel("Expires").fill("2027-06-30");
+  await page.getByLabel("Expires").fill(await page.getByLabel("Expires").getAttribute("max"));
   // A script wraps the material first, so the next page has not begun to load when the click returns.
   await page.getByRole("button", { name: "Import the material" }).click();
   await sees(page, "The key has the material");
@@ -157,8 +157,7 @@ export const importMaterial = async (cluster) => {
   const { key_metadata: key } = describe(cluster.token, id);
   assert.equal(key.key_state, "Enabled");
   assert.equal(key.expiration_model, "KEY_MATERIAL_EXPIRES");
-  // The same file is the same material: the cluster accepts no other.
-  await visit(page, `/console/keys/${id}/import`);
+  await follow(page, "Delete the material");
   await click(page, "Delete the material");
   await sees(page, "The material is deleted.");
   assert.equal(describe(cluster.token, id).key_metadata.key_state, "PendingImport");

@@ -28,9 +28,9 @@ export const manageObjects = async ({ token }) => {
   await page.locator("summary", { hasText: "Disable" }).click();
   await click(page, "Disable it");
   assert(object().disabled);
-  strongroom(token, "kmip", "schedule-deletion", NAME);
-  await page.reload();
-  await check(page);
+  await page.locator("summary", { hasText: "Schedule deletion" }).click();
+  await click(page, "Schedule the deletion");
+  assert(object().deletion_ms > 0);
   await click(page, "Cancel the deletion");
   await click(page, "Enable");
   assert.deepEqual([object().disabled, object().deletion_ms], [false, 0]);
