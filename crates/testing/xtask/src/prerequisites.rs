@@ -134,6 +134,11 @@ pub(crate) fn ensure_for_tests<'a>(
         ("libfaketime", FAKETIME_DIRECTORIES.iter().all(|pattern| expand(pattern).is_empty())),
         ("chromium", more.contains(&LongTestDependency::Chromium) && lacks(&browsers, &version)),
         (
+            "libnss3-tools",
+            more.contains(&LongTestDependency::Chromium)
+                && !Path::new("/usr/bin/certutil").exists(),
+        ),
+        (
             "nginx",
             more.contains(&LongTestDependency::Proxies)
                 && lacks(&["nginx", "/usr/sbin/nginx"], &["-v"]),

@@ -38,3 +38,28 @@ fn a_change_of_the_user_supersedes_the_whole_lock_out_but_not_its_first_step() {
     );
     assert!(world.now.try_login(&stolen).is_err());
 }
+
+#[test]
+fn a_change_whose_approver_is_locked_out_is_listed_as_waiting_until_another_approves() {
+    let (mut world, root) = World::new();
+    let max = world.token(&root, "max", Role::Administrator, 0);
+    let max = world.renew(&max);
+    let ann = world.require_second_person(&root);
+    let approver = |world: &World| {
+        let listed = pending_changes(&world.now.context(), &world.now.login(&root)).unwrap();
+        let mut listed = listed.unwrap_or_else(|refusal| panic!("{refusal}"));
+        listed.changes.remove(0).change.approver.map(|approver| approver.arn)
+    };
+    let change = world.waits(&root, |ctx, by, _| set_approval_rule(ctx, by, None));
+    world.approve(&ann, change).unwrap();
+    assert!(approver(&world).unwrap().ends_with("user/ann"));
+
+    let suspects = &[LockOutSuspect::parse("ann")];
+    let input = LockOutInput { suspects, administrator_tokens: &[], step: LockOutStep::Whole };
+    world.administer(&root, |ctx, by, _| lock_out(ctx, by, input)).map(drop).unwrap();
+    assert_eq!(approver(&world), None);
+
+    world.approve(&max, change).unwrap();
+    assert!(approver(&world).unwrap().ends_with("user/max"));
+    world.administer(&root, |ctx, by, _| set_approval_rule(ctx, by, None)).unwrap();
+}

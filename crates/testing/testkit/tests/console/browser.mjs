@@ -21,6 +21,8 @@ const problems = [];
 const watch = (page) => {
   page.on("pageerror", (error) => problems.push(`${page.url()}: ${error}`));
   page.on("console", (message) => {
+    // A test that stops nodes or provokes errors says what the browser will complain about.
+    if (page.context().expectedMessage?.test(message.text())) return;
     if (["error", "warning"].includes(message.type())) problems.push(`${page.url()}: ${message.text()}`);
   });
   page.on("response", async (response) => {
@@ -167,4 +169,19 @@ export const finish = async () => {
   if (problems.length) console.error(problems.join("\n\n"));
   // A part that failed may have left something open.
   process.exit(problems.length ? 1 : 0);
+};
+
+// Runs each part with these arguments, also after one has failed, and then ends the program.
+export const runParts = async (parts, ...args) => {
+  for (const part of parts) {
+    const began = Date.now();
+    try {
+      await part(...args);
+    } catch (error) {
+      await report(part.name, error);
+    }
+    for (const context of launched.contexts()) await context.close();
+    console.log(`${part.name}: ${Date.now() - began} ms`);
+  }
+  await finish();
 };

@@ -1,6 +1,6 @@
 // Everything that people do in the console, from a new cluster on. Each part checks its results with the command line.
 
-import { finish, report } from "./browser.mjs";
+import { runParts } from "./browser.mjs";
 import { emergencyAccess, formAndUnseal, replaceShares, sealAndUnseal } from "./ceremony.mjs";
 import { createKeys, useKeys, importMaterial, findKeys, deleteKey, listKeysOnPhone } from "./keys.mjs";
 import { signInAndOut, manageUsers, manageGroupsAndRoles, approveChange, giveAndRevoke, resumeForm } from "./access.mjs";
@@ -13,19 +13,10 @@ import { signInWithProvider } from "./provider.mjs";
 import { showTexts, keyboardAlone, withoutScripts } from "./people.mjs";
 
 const cluster = await formAndUnseal();
-for (const part of [
+await runParts([
   signInAndOut, createKeys, useKeys, importMaterial, findKeys, deleteKey, manageUsers, manageGroupsAndRoles,
   giveAndRevoke, resumeForm, tryEncryption, trySignatures, showUse,
   listKeysOnPhone, manageObjects, changeCluster, signInWithProvider, approveChange,
   readLog, showTexts, keyboardAlone, withoutScripts, emergencyAccess, replaceShares, loseQuorum, sealAndUnseal,
   openDevelopmentServer,
-]) {
-  const began = Date.now();
-  try {
-    await part(cluster);
-  } catch (error) {
-    await report(part.name, error);
-  }
-  console.log(`${part.name}: ${Date.now() - began} ms`);
-}
-await finish();
+], cluster);

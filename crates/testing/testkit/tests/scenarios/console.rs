@@ -59,6 +59,8 @@ impl Provider {
 }
 
 mod long_console {
+    mod cluster;
+
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]
