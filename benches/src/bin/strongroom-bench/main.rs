@@ -40,6 +40,7 @@ mod size;
 mod soak;
 mod spread;
 mod stand;
+mod table;
 mod uses;
 
 use std::{fs, path::PathBuf};
@@ -59,6 +60,8 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum What {
+    /// Measure every feature on a small and a ten times larger input, and print a table in Markdown
+    Table(table::Table),
     /// Measure the main ratios; takes two minutes
     Quick(quick::Quick),
     /// Measure clusters with a thousand, a hundred thousand and a million keys
@@ -100,6 +103,7 @@ async fn main() -> anyhow::Result<()> {
     let arguments = Arguments::parse();
     let json = arguments.json.as_deref();
     let (text, value) = match &arguments.what {
+        What::Table(table) => return table.run(json),
         What::Quick(quick) => quick.run().await.map(shown)?,
         What::Keys(keys) => keys.run(json).await.map(shown)?,
         What::Full(full) => full.run(json).await.map(shown)?,

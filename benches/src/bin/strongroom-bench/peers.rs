@@ -7,11 +7,10 @@ pub(crate) mod alone;
 mod flood;
 mod library;
 pub(crate) mod lone;
-mod openbao;
+pub(crate) mod openbao;
 mod replay;
 mod requests;
 mod workload;
-mod wrk;
 
 use std::time::Duration;
 
@@ -33,7 +32,7 @@ use crate::{ratios::Disturbance, report::Figures};
 
 /// The measurements of a round, in their order. Only data keys have the last.
 const NAMES: [&str; 4] = ["OpenBao", "AWS's protocol", "gRPC", "transit"];
-/// Calls in flight, except for data keys.
+/// Calls in flight by default, except for data keys.
 const IN_FLIGHT: usize = 64;
 
 #[derive(Args)]
@@ -41,12 +40,9 @@ pub(crate) struct Peers {
     /// Only these workloads; `rsa4096` includes the flood
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     only: Vec<Workload>,
-    /// Calls in flight for data keys; the other workloads have 64
-    #[arg(long, value_name = "N,…", value_delimiter = ',', default_values_t = [1, 64, 256])]
+    /// Calls in flight; by default 64, and for data keys also 1 and 256
+    #[arg(long, value_name = "N,…", value_delimiter = ',')]
     in_flight: Vec<usize>,
-    /// Also measure new connections with the program `wrk`
-    #[arg(long)]
-    wrk: bool,
     /// Spread the callers over all nodes, instead of calling the leaders
     #[arg(long)]
     all_nodes: bool,
@@ -100,15 +96,15 @@ impl Peers {
                     "µs",
                 );
             }
-            let counts =
-                if workload == Workload::DataKey { &self.in_flight[..] } else { &[IN_FLIGHT] };
+            let counts: &[usize] = match workload {
+                _ if !self.in_flight.is_empty() => &self.in_flight,
+                Workload::DataKey => &[1, IN_FLIGHT, 256],
+                _ => &[IN_FLIGHT],
+            };
             for &in_flight in counts {
                 let rounds = self.good_rounds(&both, workload, in_flight).await?;
                 add(&mut figures, &format!("{workload:?}, {in_flight} in flight"), &rounds);
             }
-        }
-        if self.wrk {
-            wrk::measure(&both, self.rounds, &mut figures).await?;
         }
         drop(both.openbao);
         if workloads.contains(&Workload::Rsa4096) {

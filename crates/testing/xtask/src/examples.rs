@@ -54,12 +54,6 @@ pub(crate) fn check(steps: &mut StepRunner) {
             "bin/mypy --strict service.py".to_owned(),
         ),
         (
-            "types of the emulator's benchmark",
-            install("mypy", INSTALL_MYPY),
-            "../benches/emulator.py",
-            "bin/mypy --strict emulator.py".to_owned(),
-        ),
-        (
             "types of the Node.js example",
             install("eslint", INSTALL_ESLINT),
             "node/records.mjs",
@@ -91,7 +85,8 @@ pub(crate) fn check(steps: &mut StepRunner) {
         steps.skipped(name, "`cargo xtask test examples` installs Go and the SDK");
     }
     check_java(steps);
-    check_seal_model(steps);
+    check_python_folder(steps, "types of the seal model's programs", "verification/seal");
+    check_python_folder(steps, "types of the benchmarks", "benches");
     check_javascript(steps);
 }
 
@@ -129,12 +124,11 @@ fn check_javascript(steps: &mut StepRunner) {
     });
 }
 
-/// Its programs import each other, and no package, so they are checked where they are.
-fn check_seal_model(steps: &mut StepRunner) {
-    let name = "types of the seal model's programs";
+/// The programs in such a folder import each other, so they are checked where they are.
+fn check_python_folder(steps: &mut StepRunner, name: &'static str, path: &str) {
     match install("mypy", INSTALL_MYPY) {
         Ok(folder) => {
-            let source = root().join("verification/seal");
+            let source = root().join(path);
             let script = format!("bin/mypy --strict '{}'", source.display());
             steps.step(name, || shell(&folder, &script));
         }

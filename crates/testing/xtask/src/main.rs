@@ -79,7 +79,8 @@ Tasks:
   deploy [NAME]  tests those; with --built first, the ones that are there. Needs root
   publish DIR... pushes and signs what dist wrote (docs/internals/releases.md)
   macos          checks that the client and strongroomctl compile for macOS
-  bench quick    builds the workspace and measures the main ratios; takes two minutes
+  bench table    builds the workspace and measures every feature; takes a quarter of an hour
+  bench quick    measures the main ratios; takes two minutes
   bench keys     measures clusters with a thousand, a hundred thousand and a million keys;
                  takes 15 minutes
   bench peers    measures key operations beside three nodes of OpenBao; takes ten minutes

@@ -206,7 +206,7 @@ impl Drop for OpenBao {
 /// `bao` from the `PATH`. Neither Debian nor conda-forge has it, so the fallback is a copy that a
 /// third party packages for PyPI.
 #[expect(clippy::print_stderr, reason = "the user must know whose program runs")]
-fn program() -> anyhow::Result<PathBuf> {
+pub(crate) fn program() -> anyhow::Result<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let mut programs = std::env::split_paths(&path).map(|folder| folder.join("bao"));
     if let Some(program) = programs.find(|program| program.is_file()) {

@@ -1,0 +1,1 @@
+"""The parts of the table. Each has a function `measure`, and can run alone."""
