@@ -410,7 +410,7 @@ pub enum Refusal {
     /// The key material is new, and can't be used until continuous backup has copied it to the
     /// backup location.
     #[error(
-        "the material of {key} is new, and is held until the store for backups has it: see \
+        "the material of {key} is new, and is held until the backup location has it: see \
          `strongroom backup schedule show`"
     )]
     MaterialHeld {

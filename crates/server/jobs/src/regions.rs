@@ -65,7 +65,7 @@ pub enum RegionSyncError {
     )]
     Diverged,
     /// New material of the key is on hold until continuous backup has stored it.
-    #[error("new material of this key is held until the store for backups has it")]
+    #[error("new material of this key is held until the backup location has it")]
     Held,
     /// The audit record or change could not be committed in this cluster.
     #[error(transparent)]

@@ -105,7 +105,7 @@ pub fn outcome_unknown() -> Status {
 #[must_use]
 pub(crate) fn backup_store_unavailable(cause: &str) -> Status {
     let message = format!(
-        "new key material must reach the store for backups, but {cause}. Nothing was created, and \
+        "new key material must reach the backup location, but {cause}. Nothing was created, and \
          existing keys work: see `strongroom backup schedule show`"
     );
     precondition(Reason::BackupStoreUnavailable, message)
@@ -127,7 +127,7 @@ pub(crate) fn backups_required(missing: strongroom_model::MissingBackups) -> Sta
 /// location in time. Losing the site would still lose it.
 #[must_use]
 pub(crate) fn not_stored_in_time() -> Status {
-    let message = "the key material was created, but the store for backups did not get it in time. It \
+    let message = "the key material was created, but the backup location did not get it in time. It \
                    is held until then: see `strongroom backup schedule show`";
     status_without_metadata(Code::Unavailable, Reason::OutcomeUnknown, message, None)
 }
