@@ -68,8 +68,7 @@ pub fn collect(core: &NodeCore) -> Vec<OperatorWarning> {
     let sample = core.monitoring.sample();
     all.extend(destruction_warnings(sample.backups));
     let of_store = sample.backups.store_ca_expires;
-    let of_store =
-        of_store.and_then(|at| expiry_warning("the CA of the backup location", at, now));
+    let of_store = of_store.and_then(|at| expiry_warning("the CA of the backup location", at, now));
     let of_region = sample.region_ca_expires;
     let of_region = of_region.and_then(|at| expiry_warning("the CA of another region", at, now));
     for notice in
