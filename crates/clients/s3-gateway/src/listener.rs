@@ -12,7 +12,7 @@ use socket2::SockRef;
 use strongroom_base::limits::{HANDSHAKE_TIMEOUT_MS, gateway::HEADERS_MAX};
 use strongroom_net::WebCertificate;
 use tokio::{
-    io::AsyncWriteExt as _,
+    io::{AsyncWriteExt as _, BufReader},
     net::{TcpListener, TcpStream},
     sync::{Semaphore, oneshot},
     time::timeout,
@@ -32,6 +32,8 @@ use crate::{
 const LINGER_TIME: Duration = Duration::from_secs(10);
 /// The pause after `accept` fails, so that file descriptors can be freed.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// How much is read from a connection at once. rustls alone would make a system call for each 4 KiB.
+const READ_BUFFER_BYTES: usize = 64 * 1024;
 /// The first byte of a TLS handshake.
 const TLS_HANDSHAKE_BYTE: u8 = 22;
 /// The protocol number of TLS 1.3. The only other accepted version is 1.2.
@@ -105,6 +107,7 @@ impl S3Listener {
             tcp.write_all(TLS_REQUIRED_RESPONSE).await?;
             return self.close_with_linger(tcp).await;
         }
+        let tcp = BufReader::with_capacity(READ_BUFFER_BYTES, tcp);
         let mut tls = timeout(handshake_timeout, self.certificate.accept(tcp)).await??;
         let is_1_3 = tls.get_ref().1.protocol_version().map(u16::from) == Some(TLS_1_3);
         let version = TlsVersion(if is_1_3 { "1.3" } else { "1.2" });
@@ -130,7 +133,7 @@ impl S3Listener {
             };
             ended.map_err(io::Error::other)?;
         }
-        self.close_with_linger(tls.into_inner().0).await
+        self.close_with_linger(tls.into_inner().0.into_inner()).await
     }
 
     /// Closes the sending side, and discards what the client still sends for a while, so that it

@@ -10,7 +10,7 @@ use std::{
 use arc_swap::ArcSwap;
 use rustls::{ServerConfig, server::Acceptor, sign::SingleCertAndKey};
 use strongroom_cert_identity::ChainExpiry;
-use tokio::net::TcpStream;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};
 
 use crate::{
@@ -61,7 +61,10 @@ impl WebCertificate {
     }
 
     /// Performs the server side of a TLS handshake. The caller must set a time limit.
-    pub async fn accept(&self, tcp: TcpStream) -> io::Result<TlsStream<TcpStream>> {
+    pub async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        tcp: S,
+    ) -> io::Result<TlsStream<S>> {
         let begun = LazyConfigAcceptor::new(Acceptor::default(), tcp).await?;
         let config = Arc::clone(self.current.load().for_client(&begun.client_hello()));
         begun.into_stream(config).await
