@@ -60,6 +60,7 @@ impl Provider {
 
 mod long_console {
     mod cluster;
+    mod forms;
 
     use super::*;
 
