@@ -29,7 +29,9 @@ impl SkewedClock {
         Self::library().is_some()
     }
 
-    fn library() -> Option<&'static str> {
+    /// Returns the path of libfaketime, if it is installed.
+    #[must_use]
+    pub fn library() -> Option<&'static str> {
         crate::tier::refuse_in_default_suite("needs libfaketime");
         LIBRARIES.into_iter().find(|path| Path::new(path).exists())
     }

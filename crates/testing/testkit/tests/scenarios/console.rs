@@ -61,6 +61,7 @@ impl Provider {
 mod long_console {
     mod cluster;
     mod forms;
+    mod keys;
 
     use super::*;
 
