@@ -21,6 +21,7 @@ SHARES = "--share-file ceremony/share-1.txt --share-file ceremony/share-2.txt"
 # `tls init` gives each node ten ports, and uses the first three.
 PORTS_OF_A_NODE = 10
 KMIP_OFFSET = 3
+FAKETIME = "faketime/libfaketimeMT.so.1"
 
 
 class Cluster:
@@ -125,7 +126,7 @@ class Cluster:
         """Kills all nodes. With `hours_ahead`, nodes and commands then get a wrong clock."""
         self.nodes.close()
         if hours_ahead:
-            libraries = glob.glob("/usr/lib*/**/faketime/libfaketimeMT.so.1", recursive=True)
+            libraries = glob.glob(f"/usr/lib/*/{FAKETIME}") + glob.glob(f"/usr/lib*/{FAKETIME}")
             assert libraries, "install libfaketime"
             self.variables |= {
                 "LD_PRELOAD": libraries[0],
