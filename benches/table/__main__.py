@@ -40,7 +40,7 @@ PARTS = {
     "files": files.measure,
     "objects": objects.measure,
 }
-PROGRAMS = ["age", "ssh-agent", "ssh-keygen", "time", "wrk"]
+PROGRAMS = ["age", "cryptsetup", "ssh-agent", "ssh-keygen", "time", "wrk"]
 
 
 def parse_arguments() -> argparse.Namespace:

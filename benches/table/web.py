@@ -62,11 +62,12 @@ class Endpoint:
 class Aws:
     endpoint: Endpoint
     credentials: Credentials
+    region: str = REGION
 
     def signed(self, service: str, path: str, headers: dict[str, str], body: str) -> Request:
         """The signature is valid for five minutes."""
         request = AWSRequest("POST", self.endpoint.url + path, headers, body.encode())
-        SigV4Auth(self.credentials, service, REGION).add_auth(request)
+        SigV4Auth(self.credentials, service, self.region).add_auth(request)
         return Request(path, dict(request.headers.items()), body)
 
     def kms_request(self, operation: str, **parameters: object) -> Request:

@@ -7,7 +7,7 @@ from typing import Any
 
 from .. import cluster as clusters
 from .. import timing
-from ..cluster import Cluster
+from ..cluster import SHARES, Cluster
 from ..figures import Beside, Recorder, Section, Work
 from ..machine import Setup
 from ..web import policy, text_of
@@ -151,8 +151,27 @@ def take_access_away(record: Recorder, cluster: Cluster) -> None:
 
 def maintain(record: Recorder, cluster: Cluster) -> None:
     floor = all_keys(record, cluster)
+    teams = ["bank", "shop", "mail"]
+    ms = timing.for_each(teams, lambda team: cluster.run(f"team create {team}", team))
+    record.time("`team create`", CLI, ms, Work.LINEAR, floor)
+    ms = timing.once(lambda: cluster.run("backup create cluster.srb"))
+    cluster.run("backup verify cluster.srb")
+    record.time("`backup create`", CLI, ms, Work.LINEAR, floor)
     ms = timing.once(cluster.restart)
     record.time("kill all nodes, start and unseal them", CLI, ms, Work.LINEAR, floor)
+    ms = timing.once(lambda: rekey(cluster))
+    record.time("rekey, until the new shares hold", CLI, ms, Work.LINEAR, floor)
+
+
+def rekey(cluster: Cluster) -> None:
+    options = f"--shares 2 --threshold 2 --address 127.0.0.1:{cluster.port(1)}"
+    begin = f"--profile operator rekey begin {options} --share-dir rekeyed --no-wait"
+    share = f"rekey share {options} --id {cluster.json(begin)['rekey_id']}"
+    cluster.run(f"{share} {SHARES}")
+    cluster.run(begin)
+    files = [path.relative_to(cluster.folder) for path in cluster.folder.glob("rekeyed/*/share-*")]
+    cluster.run(share + "".join(f" --share-file {file}" for file in files))
+    cluster.run(f"share verify --share-file {files[0]}")
 
 
 def plan(record: Recorder, cluster: Cluster) -> None:

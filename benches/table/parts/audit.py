@@ -1,9 +1,11 @@
 """Reading the audit log, and backups, whose size it determines."""
 
+import gzip
 import os
+import shlex
 
 from .. import cluster as clusters
-from .. import timing, wrk
+from .. import machine, timing, wrk
 from ..cluster import SHARES, Cluster
 from ..figures import Beside, Recorder, Section, Work
 from ..machine import Setup
@@ -19,6 +21,7 @@ def measure(setup: Setup, section: Section) -> None:
             writing = fill(record, cluster)
             search(record, cluster)
             read_everything(record, cluster, writing)
+            feed(record, cluster, writing)
             back_up(record, cluster)
 
 
@@ -84,6 +87,24 @@ def read_everything(record: Recorder, cluster: Cluster, writing: Beside) -> None
         assert browser.page("audit/export", "").count("GenerateDataKey") >= record.size
 
     record.time("export as CSV", "console", timing.repeated(export), Work.LINEAR, writing)
+
+
+def feed(record: Recorder, cluster: Cluster, writing: Beside) -> None:
+    folder = cluster.folder / "trail"
+    folder.mkdir()
+
+    def deliver() -> None:
+        cluster.run(f"audit feed create trail {shlex.quote(str(folder))} --from-start --every 1s")
+        machine.wait_until(
+            "the feed has delivered every event",
+            lambda: cluster.json("audit feed list")["feeds"][0]["waiting"] == 0,
+        )
+
+    ms = timing.once(deliver)
+    cluster.run("audit feed delete trail")
+    files = [gzip.decompress(path.read_bytes()) for path in folder.rglob("*.json.gz")]
+    assert sum(file.count(b'"GenerateDataKey"') for file in files) >= record.size
+    record.time("a feed of CloudTrail files", "directory", ms, Work.LINEAR, writing)
 
 
 def back_up(record: Recorder, cluster: Cluster) -> None:

@@ -1,5 +1,5 @@
 # mypy: disable-error-code="import-not-found, import-untyped"
-"""The programs that run beside applications: for SSH, Kubernetes and systemd."""
+"""The programs that run beside applications: for SSH, Kubernetes and disks."""
 
 import base64
 import os
@@ -19,6 +19,7 @@ from ..machine import Setup
 from ..web import b64
 
 CHECKOUT = Path(__file__).parents[3]
+LUKS_HEADER_BYTES = 20 << 20
 APP = "--token-file app.token"
 # The messages of the SSH agent's protocol.
 SIGN_REQUEST, SIGN_RESPONSE = b"\x0d", b"\x0e"
@@ -32,6 +33,7 @@ def measure(setup: Setup, section: Section) -> None:
         ssh_certificates(section, cluster)
         cluster.run("key create --alias secrets")
         kubernetes(section, cluster)
+        disks(section, cluster)
 
 
 def string(content: bytes) -> bytes:
@@ -142,3 +144,26 @@ def kubernetes(section: Section, cluster: Cluster) -> None:
                 plugin_ms, direct_ms = timing.in_turns(by_plugin, directly)
                 record, floor = section.at(size, "bytes"), Beside("AWS's protocol", direct_ms)
                 record.time("Encrypt and Decrypt", "Kubernetes plugin", plugin_ms, Work.SAME, floor)
+
+
+def disks(section: Section, cluster: Cluster) -> None:
+    """Gets the passphrase of a LUKS image, as a boot does. That needs no root."""
+    cluster.write("passphrase", "first")
+    for size in 2, 20:
+        image = f"disk-{size}.img"
+        (cluster.folder / image).write_bytes(bytes(LUKS_HEADER_BYTES))
+        quick = ["--pbkdf=pbkdf2", "--pbkdf-force-iterations=1000"]
+        machine.run(["cryptsetup", "luksFormat", "-q", *quick, image, "passphrase"], cluster.folder)
+        context = " ".join(f"--context pair-{number}=value" for number in range(size))
+        enroll = f"luks enroll {image} --key-id alias/secrets --unlock-key-file passphrase"
+        cluster.run(f"{APP} {enroll} {context}")
+        passphrase = cluster.run(f"{APP} luks key {image}")
+        cluster.write("enrolled", passphrase)
+        test = ["cryptsetup", "open", "--test-passphrase", "--key-file=enrolled", image]
+        machine.run(test, cluster.folder)
+        ms, floor_ms = timing.in_turns(
+            lambda: cluster.run(f"{APP} luks key {image}", passphrase),
+            lambda: cluster.run("whoami", "root"),
+        )
+        record, floor = section.at(size, "context pairs"), Beside("`whoami`", floor_ms)
+        record.time("`luks key`", "command line", ms, Work.SAME, floor)

@@ -1,13 +1,16 @@
 """Managing keys, one call at a time, beside OpenBao's transit engine."""
 
+import dataclasses
 import os
+
+from botocore.credentials import Credentials
 
 from .. import cluster as clusters
 from .. import machine, peers, timing
 from ..cluster import Cluster
 from ..figures import Beside, Recorder, Section, Work
 from ..machine import Setup
-from ..web import Aws, Vault, b64
+from ..web import Aws, Endpoint, Vault, b64
 
 
 def measure(setup: Setup, section: Section) -> None:
@@ -22,6 +25,7 @@ def measure(setup: Setup, section: Section) -> None:
             many_versions(section.at(size, "versions"), cluster, openbao.vault)
         for size in setup.sizes(40):
             many_grants(section.at(size, "grants"), cluster)
+    replicate(setup, section)
 
 
 def many_keys(record: Recorder, numbers: range, cluster: Cluster, openbao: Vault) -> None:
@@ -152,3 +156,31 @@ def many_grants(record: Recorder, cluster: Cluster) -> None:
     record.time(
         "ListGrants, all pages", interface, timing.repeated(list_grants), Work.LINEAR, floor
     )
+
+
+def replicate(setup: Setup, section: Section) -> None:
+    """The emulator has a real node for each region, and connects them."""
+    port, region = machine.free_ports(), "eu-west-1"
+    line = f"dev --emulator --dir emulator --regions {region} --listen 127.0.0.1:{port}"
+    with machine.background("emulator", [str(setup.strongroom), *line.split()], setup.folder):
+        aws = Aws(Endpoint(port, None), Credentials("test", "test"))
+        replica = dataclasses.replace(aws, region=region)
+        machine.wait_until("both regions serve", lambda: aws.create_key() and replica.create_key())
+        for size in setup.sizes(20):
+            key = aws.kms("CreateKey", MultiRegion=True)["KeyMetadata"]["KeyId"]
+            for _ in range(size - 1):
+                aws.kms("RotateKeyOnDemand", KeyId=key)
+            made = aws.kms("GenerateDataKey", KeyId=key, KeySpec="AES_256")
+
+            def decrypts() -> bool:
+                decrypted = replica.kms("Decrypt", CiphertextBlob=made["CiphertextBlob"])
+                return bool(decrypted["Plaintext"] == made["Plaintext"])
+
+            def replicate_and_decrypt() -> None:
+                aws.kms("ReplicateKey", KeyId=key, ReplicaRegion=region)
+                machine.wait_until("the replica decrypts", decrypts)
+
+            ms = timing.once(replicate_and_decrypt)
+            record = section.at(size, "versions")
+            floor = Beside("CreateKey", timing.repeated(aws.create_key))
+            record.time("ReplicateKey, until it decrypts", "emulator", ms, Work.LINEAR, floor)
