@@ -10,7 +10,7 @@ mod time;
 
 use std::fmt;
 
-use aws_lc_rs::{constant_time::verify_slices_are_equal, hmac};
+use aws_lc_rs::hmac;
 use data_encoding::HEXLOWER_PERMISSIVE;
 use zeroize::Zeroizing;
 
@@ -126,13 +126,8 @@ pub struct UnverifiedSignature {
     pub access_key_id: String,
     /// The session token, if the caller uses temporary credentials.
     pub session_token: Option<String>,
-    /// The date in the credential scope, as `YYYYMMDD`, for which the signing key is derived.
-    day: String,
-    /// The AWS region in the credential scope, for which the signing key is derived.
-    region: String,
-    /// The AWS service in the credential scope, such as `kms`, for which the signing key is
-    /// derived.
-    service: String,
+    /// The credential scope for which the signing key is derived: `YYYYMMDD/region/service`.
+    scope: String,
     /// The text over which the HMAC is computed: algorithm, time, scope and the hash of the
     /// canonical request.
     string_to_sign: String,
@@ -161,7 +156,7 @@ impl UnverifiedSignature {
             Some(header) => SignatureParts::from_header(request, header)?,
             None => SignatureParts::from_presigned_url(&parameters)?,
         };
-        let (access_key_id, day, region) = check_scope(&parts, scope)?;
+        let (access_key_id, scope) = check_scope(&parts, scope)?;
         check_signing_time(&parts, now)?;
         let names: Vec<&str> = parts.signed_headers.split(';').collect();
         let is_signed = |name: &str| names.contains(&name);
@@ -175,26 +170,51 @@ impl UnverifiedSignature {
             return Err(SignatureError::Invalid("'Host' must be a signed header.".to_owned()));
         }
         let canonical = canonical_request_hash(request, &parameters, &names);
-        let service = scope.service.to_owned();
-        let date = parts.date;
-        let string_to_sign = format!(
-            "{SIGV4_ALGORITHM}\n{date}\n{day}/{region}/{service}/{SCOPE_TERMINATOR}\n{canonical}"
-        );
+        let string_to_sign = [
+            SIGV4_ALGORITHM,
+            "\n",
+            parts.date,
+            "\n",
+            &scope,
+            "/",
+            SCOPE_TERMINATOR,
+            "\n",
+            &canonical,
+        ]
+        .concat();
         let signature = HEXLOWER_PERMISSIVE
             .decode(parts.signature.as_bytes())
             .map_err(|_| SignatureError::mismatch())?;
         let session_token = parts.session_token;
-        Ok(Self { access_key_id, session_token, day, region, service, string_to_sign, signature })
+        Ok(Self { access_key_id, session_token, scope, string_to_sign, signature })
+    }
+
+    /// Returns the day, region and service for which the signing key is derived.
+    #[must_use]
+    pub fn scope(&self) -> &str {
+        &self.scope
+    }
+
+    /// Derives the signing key for this signature's scope from a secret access key.
+    #[must_use]
+    pub fn signing_key(&self, secret: &str) -> Zeroizing<Vec<u8>> {
+        let mut fields = self.scope.split('/');
+        let scope @ [_, _, service] = [(); 3].map(|()| fields.next().unwrap_or_default());
+        let key_store_secret = (service == XKS_SERVICE).then(|| xks_secret(secret));
+        derive_signing_key(key_store_secret.as_ref().map_or(secret, |secret| secret), scope)
+    }
+
+    /// Verifies in constant time that the signature was made with this signing key.
+    #[must_use]
+    pub fn is_signed_with(&self, signing_key: &[u8]) -> bool {
+        let key = hmac::Key::new(hmac::HMAC_SHA256, signing_key);
+        hmac::verify(&key, self.string_to_sign.as_bytes(), &self.signature).is_ok()
     }
 
     /// Verifies in constant time that the signature was made with this secret access key.
     #[must_use]
     pub fn is_signed_by(&self, secret: &str) -> bool {
-        let key_store_secret = (self.service == XKS_SERVICE).then(|| xks_secret(secret));
-        let secret = key_store_secret.as_ref().map_or(secret, |secret| secret);
-        let key = derive_signing_key(secret, [&self.day, &self.region, &self.service]);
-        let expected = hmac_sha256(&key, &self.string_to_sign);
-        verify_slices_are_equal(&expected, &self.signature).is_ok()
+        self.is_signed_with(&self.signing_key(secret))
     }
 }
 
@@ -277,11 +297,12 @@ impl<'a> SignatureParts<'a> {
     }
 }
 
-/// Checks that the credential is for `scope`, and returns its access key id, day and region.
+/// Checks that the credential is for `scope`, and returns its access key id, and its day, region and
+/// service as one text.
 fn check_scope(
     parts: &SignatureParts<'_>,
     scope: SignatureScope<'_>,
-) -> Result<(String, String, String), SignatureError> {
+) -> Result<(String, String), SignatureError> {
     let fields: Vec<&str> = parts.credential.split('/').collect();
     let &[id, day, region, service, terminator] = fields.as_slice() else {
         let message = format!(
@@ -315,7 +336,7 @@ fn check_scope(
             parts.date
         ));
     }
-    Ok((id.to_owned(), day.to_owned(), region.to_owned()))
+    Ok((id.to_owned(), [day, region, service].join("/")))
 }
 
 /// Refuses an AWS signature that has expired, or whose time is too far in the future.
@@ -329,21 +350,21 @@ fn check_signing_time(parts: &SignatureParts<'_>, now: u64) -> Result<(), Signat
         return Err(SignatureError::Incomplete(message));
     };
     debug_assert_eq!(date.len(), TIMESTAMP_CHARS);
-    let (now_text, minutes) = (format_timestamp(now), CLOCK_SKEW_SECONDS_MAX / 60);
+    let minutes = CLOCK_SKEW_SECONDS_MAX / 60;
     let valid = parts.expires.unwrap_or(CLOCK_SKEW_SECONDS_MAX);
     if signed_at + valid < now {
         let (end, why) = match parts.expires {
             Some(_) => (format_timestamp(now), String::new()),
             None => (
                 format_timestamp(now - CLOCK_SKEW_SECONDS_MAX),
-                format!(" ({now_text} - {minutes} min.)"),
+                format!(" ({} - {minutes} min.)", format_timestamp(now)),
             ),
         };
         let message = format!("Signature expired: {date} is now earlier than {end}{why}");
         return Err(SignatureError::Invalid(message));
     }
     if signed_at > now + CLOCK_SKEW_SECONDS_MAX {
-        let latest = format_timestamp(now + CLOCK_SKEW_SECONDS_MAX);
+        let [now_text, latest] = [now, now + CLOCK_SKEW_SECONDS_MAX].map(format_timestamp);
         return Err(SignatureError::Invalid(format!(
             "Signature not yet current: {date} is still later than {latest} ({now_text} + {minutes} min.)"
         )));

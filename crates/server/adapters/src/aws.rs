@@ -11,7 +11,7 @@ mod kms;
 mod sts;
 mod xks;
 
-use std::sync::{Arc, LazyLock, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock, Weak};
 
 use bytes::Bytes;
 use http::{HeaderValue, Request, Response, header::CONTENT_TYPE};
@@ -29,7 +29,9 @@ use strongroom_node::{
         errors,
     },
     core::NodeCore,
+    secrets::signing_keys::{SigningKey, SigningKeyCache},
 };
+use strongroom_secmem::SecretBytes;
 use strongroom_server_common::aws::{self, IAM_PATH, STS_PATH, SignedRequestLine, XKS_PATH_PREFIX};
 use strongroom_wire::FILE_DESCRIPTOR_SET;
 use tonic::{Status, body::Body};
@@ -48,9 +50,11 @@ struct AwsRequestSignature {
     /// The decoded session token, if the request was signed with temporary credentials.
     session_token: Option<Vec<u8>>,
     signature: UnverifiedSignature,
-    /// The secret that the signature has been verified with. Each decision verifies again, and
-    /// comparing secrets is cheaper than five HMACs.
-    verified_secret: OnceLock<AccessKeySecret>,
+    /// The node's cache of signing keys, which is gone once the node is sealed.
+    signing_keys: Weak<SigningKeyCache>,
+    /// The key that the signature has been verified with. Each decision verifies again, and
+    /// comparing secrets is cheaper than an HMAC.
+    verified_with: OnceLock<Arc<SigningKey>>,
 }
 
 impl AccessKeyProof for AwsRequestSignature {
@@ -63,14 +67,19 @@ impl AccessKeyProof for AwsRequestSignature {
     }
 
     fn matches_secret(&self, secret: &AccessKeySecret) -> bool {
-        if let Some(verified) = self.verified_secret.get() {
-            return verified.ct_eq(secret);
+        if let Some(key) = self.verified_with.get() {
+            return key.is_derived_from(secret);
         }
-        let is_valid = self.signature.is_signed_by(secret.expose());
-        if is_valid {
-            self.verified_secret.get_or_init(|| secret.duplicate());
-        }
-        is_valid
+        let Some(cache) = self.signing_keys.upgrade() else {
+            return self.signature.is_signed_by(secret.expose());
+        };
+        let key = cache.verify(
+            (self.access_key_id, secret),
+            self.signature.scope(),
+            || SecretBytes::copy_from(&self.signature.signing_key(secret.expose())),
+            |key| self.signature.is_signed_with(key),
+        );
+        key.map(|key| self.verified_with.get_or_init(|| key)).is_some()
     }
 }
 
@@ -182,7 +191,8 @@ impl AwsRequest {
             access_key_id,
             session_token: session.transpose()?,
             signature,
-            verified_secret: OnceLock::new(),
+            signing_keys: self.core.lifecycle.signing_keys(),
+            verified_with: OnceLock::new(),
         })
     }
 
@@ -252,11 +262,13 @@ mod tests {
         )
         .unwrap();
         let id = AccessKeyId::parse("AKIAIOSFODNN7EXAMPLE").unwrap();
+        let cache = Arc::default();
         let request = AwsRequestSignature {
             access_key_id: id,
             session_token: None,
             signature: signed,
-            verified_secret: OnceLock::new(),
+            signing_keys: Arc::downgrade(&cache),
+            verified_with: OnceLock::new(),
         };
         let [right, wrong] = [b"wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY", &[b'A'; 40]]
             .map(|text| AccessKeySecret::from_slice(text).unwrap());

@@ -14,6 +14,7 @@ pub mod lifecycle;
 pub mod records;
 pub(crate) mod renewal;
 mod row_cipher;
+pub mod signing_keys;
 pub mod verification;
 pub mod work_deadline;
 
@@ -41,6 +42,8 @@ pub struct Secrets {
     /// Identifies the unsealing that produced these secrets. Every seal and unseal increments the
     /// node's generation.
     pub generation: u64,
+    /// The keys with which AWS clients have recently signed.
+    signing_keys: Arc<signing_keys::SigningKeyCache>,
 }
 
 /// Permission to read the root key and the keyring. It is created together with the node's
@@ -54,7 +57,8 @@ impl Secrets {
         cluster_revision: Revision,
         generation: u64,
     ) -> Self {
-        Self { unsealed, cluster: Arc::new(cluster), cluster_revision, generation }
+        let (cluster, signing_keys) = (Arc::new(cluster), Arc::default());
+        Self { unsealed, cluster, cluster_revision, generation, signing_keys }
     }
 
     /// Exposes the root key and the keyring, so that they can be passed to a receiver that a

@@ -28,7 +28,8 @@ use strongroom_model::ClusterInfo;
 use tokio::sync::watch;
 
 use crate::secrets::{
-    RootKeyAccess, Secrets, renewal::ClusterSealTracker, verification::VerificationTracker,
+    RootKeyAccess, Secrets, renewal::ClusterSealTracker, signing_keys::SigningKeyCache,
+    verification::VerificationTracker,
 };
 
 /// Maximum number of root keys kept for rekeys that are about to complete. Several can be in
@@ -233,6 +234,13 @@ impl SealLifecycle {
             NodePhase::Unsealed => self.secrets().ok_or(NodePhase::Sealed),
             other => Err(other),
         }
+    }
+
+    /// Returns the cache of signing keys. The reference is weak, so that no request keeps the keys
+    /// after the node is sealed.
+    #[must_use]
+    pub fn signing_keys(&self) -> Weak<SigningKeyCache> {
+        self.secrets().map(|secrets| Arc::downgrade(&secrets.signing_keys)).unwrap_or_default()
     }
 
     /// Whether a result made with secrets of `generation` may leave the node.

@@ -1,9 +1,6 @@
 //! Keeps the secrets of an unsealed node in step with the applied state.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering},
-};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use strongroom_base::{PlantedBug, UnixMillis, planted};
 use strongroom_model::ClusterInfo;
@@ -43,12 +40,13 @@ pub(crate) fn refresh_secrets(
     } else {
         current.unsealed.with_keyring_record(revision, &records.keyring)?
     };
-    lifecycle.replace_secrets(Secrets {
+    let revision = records.revisions.cluster;
+    lifecycle.replace_secrets(Secrets::new(
         unsealed,
-        cluster: Arc::new(records.cluster),
-        cluster_revision: records.revisions.cluster,
-        generation: current.generation,
-    });
+        records.cluster,
+        revision,
+        current.generation,
+    ));
     Ok(())
 }
 

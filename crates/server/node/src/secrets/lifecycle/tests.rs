@@ -140,6 +140,7 @@ async fn secrets_with_an_older_keyring_count_until_nobody_borrows_them() {
         cluster: borrowed.cluster.clone(),
         cluster_revision: borrowed.cluster_revision,
         generation: borrowed.generation,
+        signing_keys: <_>::default(),
     });
     assert_eq!(lifecycle.secrets().unwrap().keyring_revision(), revision);
     assert!(lifecycle.seal());
