@@ -134,11 +134,6 @@ pub(crate) fn ensure_for_tests<'a>(
         ("libfaketime", FAKETIME_DIRECTORIES.iter().all(|pattern| expand(pattern).is_empty())),
         ("chromium", more.contains(&LongTestDependency::Chromium) && lacks(&browsers, &version)),
         (
-            "libnss3-tools",
-            more.contains(&LongTestDependency::Chromium)
-                && !Path::new("/usr/bin/certutil").exists(),
-        ),
-        (
             "nginx",
             more.contains(&LongTestDependency::Proxies)
                 && lacks(&["nginx", "/usr/sbin/nginx"], &["-v"]),
@@ -212,12 +207,12 @@ pub(crate) fn ensure_for_tests<'a>(
         (LongTestDependency::OpenTofu, tools::OPENTOFU),
     ];
     results.extend(tools.iter().filter(|it| more.contains(&it.0)).map(|it| it.1.ensure()));
-    if more.contains(&LongTestDependency::Engines) {
-        results.push(ensure_engines());
-    }
-    if more.contains(&LongTestDependency::MoreClients) {
-        results.push(ensure_more_clients());
-    }
+    results.extend(more.iter().map(|dependency| match dependency {
+        LongTestDependency::Chromium => ensure_files(&[("/usr/bin/certutil", "libnss3-tools")]),
+        LongTestDependency::Engines => ensure_engines(),
+        LongTestDependency::MoreClients => ensure_more_clients(),
+        _ => Ok(()),
+    }));
     for error in results.into_iter().filter_map(Result::err) {
         println!("    continuing without it: {error:#}");
     }
