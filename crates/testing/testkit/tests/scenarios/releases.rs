@@ -238,7 +238,8 @@ mod long_releases {
     async fn a_fixture_of_this_program_opens_whole_and_goes_on() {
         let temporary = tempfile::tempdir().unwrap();
         let folder = temporary.path().join("trial");
-        let mut write = std::process::Command::new(env!("CARGO_BIN_EXE_strongroom-fixture"));
+        let program = strongroom_testkit::server_binary().unwrap();
+        let mut write = std::process::Command::new(program.with_file_name("strongroom-fixture"));
         let written = write.arg(&folder).args(["--source", "a trial"]).output().unwrap();
         assert!(written.status.success(), "{written:?}");
         open_and_go_on(&folder).await;
