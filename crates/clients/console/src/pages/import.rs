@@ -89,14 +89,13 @@ impl ImportPage {
         !self.is_new && !self.key.current_key_material_id.is_empty()
     }
 
-    /// Returns the day at whose end the key's material expires, so that importing it again does not
-    /// lift the expiry unnoticed. Empty if there is none.
+    /// Returns when the key's material expires, or 0. Importing it again must not lift that unnoticed.
+    fn present_expiry_ms(&self) -> u64 {
+        if self.is_reimport() { self.key.valid_to_ms } else { 0 }
+    }
+
     fn present_expiry(&self) -> String {
-        if self.is_reimport() && self.key.valid_to_ms > 0 {
-            text::date(self.key.valid_to_ms - 1)
-        } else {
-            String::new()
-        }
+        last_day(self.present_expiry_ms())
     }
 
     /// Returns the last day whose end the cluster accepts as an expiry.
@@ -168,8 +167,11 @@ async fn take(visitor: &Visitor, id: &str, form: &Form) -> PageResult {
 /// Builds the `ImportKeyMaterial` request from the console's form, or returns a message about an
 /// invalid field.
 fn request(key_id: String, form: &Form) -> Result<ImportKeyMaterialRequest, &'static str> {
+    let present_ms: u64 = form.text("present_expiry_ms").parse().unwrap_or_default();
     let valid_to_ms = match form.trimmed("expires") {
         "" => 0,
+        // An untouched field keeps the exact time, which need not be the end of its day.
+        date if date == last_day(present_ms) => present_ms,
         date => end_of_day_ms(date).ok_or("The date must have the form 2027-01-31.")?,
     };
     let model = match valid_to_ms {
@@ -192,6 +194,11 @@ fn request(key_id: String, form: &Form) -> Result<ImportKeyMaterialRequest, &'st
     })
 }
 
+/// Returns the last day on which material with this expiry works, or an empty text for 0.
+fn last_day(valid_to_ms: u64) -> String {
+    valid_to_ms.checked_sub(1).map(text::date).unwrap_or_default()
+}
+
 /// Returns the end of the day `date` in UTC, in Unix milliseconds.
 fn end_of_day_ms(date: &str) -> Option<u64> {
     let next = date.parse::<Date>().ok()?.tomorrow().ok()?;
@@ -210,6 +217,8 @@ mod tests {
         assert_eq!((never.valid_to_ms, &never.encrypted_key_material[..]), (0, &[0, 1, 2][..]));
         let dated = request("wrapped=AAEC&expires=2027-01-31").unwrap();
         assert_eq!(dated.valid_to_ms, 1_801_440_000_000);
+        let kept = request("wrapped=AAEC&expires=2027-01-31&present_expiry_ms=1801400000000");
+        assert_eq!(kept.unwrap().valid_to_ms, 1_801_400_000_000);
         assert!(request("wrapped=AAEC&expires=tomorrow").is_err());
         assert!(request("wrapped=&expires=").is_err());
     }
