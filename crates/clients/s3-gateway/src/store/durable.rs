@@ -87,7 +87,12 @@ impl TemporaryFile {
             fs::rename(path, &self.target)?;
         }
         self.temporary_path = None;
-        syncs.sync(&File::open(parent(&self.target)?)?)
+        syncs.sync_name(&self.target)?;
+        // Another request may have created a folder on the way, and not have synced it yet.
+        for folder in syncs.new_folders_above(&self.target) {
+            syncs.sync_name(&folder)?;
+        }
+        Ok(())
     }
 }
 
@@ -106,15 +111,20 @@ fn parent(path: &Path) -> io::Result<&Path> {
 /// Creates a folder and its missing parents durably.
 fn create_folder(folder: &Path, syncs: &FolderSyncs) -> io::Result<()> {
     let create = || match fs::create_dir(folder) {
-        // The request that was faster may not have synced yet.
         Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
         result => result,
     };
+    let announced = Arc::new(folder.to_owned());
+    {
+        let mut new_folders = syncs.new_folders.lock();
+        new_folders.retain(|folder| folder.strong_count() > 0);
+        new_folders.push(Arc::downgrade(&announced));
+    }
     if none_if_not_found(create())?.is_none() {
         create_folder(parent(folder)?, syncs)?;
         create()?;
     }
-    syncs.sync(&File::open(parent(folder)?)?)
+    syncs.sync_name(folder)
 }
 
 /// Removes a file durably, if it exists, and then up to `folders_max` parents that have become empty.
@@ -132,16 +142,32 @@ pub(super) fn remove(file: &Path, folders_max: usize, syncs: &FolderSyncs) -> io
     Ok(())
 }
 
-/// The folders that are being synced, by device and inode.
+/// Coordinates the syncs of folders among the requests of this process.
 #[derive(Default)]
-pub(super) struct FolderSyncs(Mutex<HashMap<(u64, u64), Weak<SharedSync>>>);
+pub(super) struct FolderSyncs {
+    /// The folders that are being synced, by device and inode.
+    running: Mutex<HashMap<(u64, u64), Weak<SharedSync>>>,
+    /// The folders that are being created, until their names are durable.
+    new_folders: Mutex<Vec<Weak<PathBuf>>>,
+}
 
 impl FolderSyncs {
+    /// Makes the name of a file or folder durable.
+    fn sync_name(&self, path: &Path) -> io::Result<()> {
+        self.sync(&File::open(parent(path)?)?)
+    }
+
+    fn new_folders_above(&self, path: &Path) -> Vec<PathBuf> {
+        let new_folders = self.new_folders.lock();
+        let folders = new_folders.iter().filter_map(Weak::upgrade);
+        folders.filter(|folder| path.starts_with(&**folder)).map(Arc::unwrap_or_clone).collect()
+    }
+
     /// Makes all changes durable that were made to `folder` before this call.
     fn sync(&self, folder: &File) -> io::Result<()> {
         let metadata = folder.metadata()?;
         let shared = {
-            let mut folders = self.0.lock();
+            let mut folders = self.running.lock();
             folders.retain(|_, shared| shared.strong_count() > 0);
             let entry = folders.entry((metadata.dev(), metadata.ino())).or_default();
             let shared = entry.upgrade().unwrap_or_default();
