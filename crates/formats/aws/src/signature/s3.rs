@@ -181,9 +181,9 @@ impl S3Signature {
         parts: &SignatureParts<'_>,
         text: impl FnOnce(&str) -> String,
     ) -> Result<Self, S3SignatureError> {
-        let (access_key_id, day, region) =
+        let (access_key_id, scope) =
             check_scope(parts, S3_SIGNATURE_SCOPE).map_err(malformed_signature_error)?;
-        let scope = format!("{day}/{region}");
+        let scope = scope.strip_suffix("/s3").expect("the service was checked").to_owned();
         Ok(Self {
             access_key_id,
             session_token: parts.session_token.clone().unwrap_or_default(),
