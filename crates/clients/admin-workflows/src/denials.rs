@@ -69,7 +69,9 @@ impl NarrowGrant {
 /// failed one) into the event. Other events are unchanged.
 #[must_use]
 pub fn with_first_refused_item(mut event: Event) -> Event {
-    let refused = event.items.iter().filter(|item| !item.reason.is_empty());
+    // A refused item with a version is the source of a re-encryption whose destination is at fault.
+    let refused =
+        event.items.iter().filter(|item| !item.reason.is_empty() && item.key_version == 0);
     let first = refused.min_by_key(|item| item.reason != Reason::AccessDenied.text()).cloned();
     if let Some(item) = first.filter(|_| events::is_batch(&event)) {
         event.key_id = item.key_id;

@@ -335,8 +335,24 @@ async fn plan_undo<C: Calls>(
     let deleted = successors::deleted_principals(&changes);
     if successors::may_exist(&changes) {
         let request = ListChangesRequest { principal: String::new(), ..request.clone() };
-        let everybodys = read_journal(calls, request, usize::MAX).await?.unwrap_or_default();
-        successors::adopt(&mut changes, &everybodys.changes);
+        let objects = changes.iter().flat_map(|change| &change.differences);
+        let objects = BTreeSet::from_iter(objects.map(|difference| difference.object.clone()));
+        let mut everybodys = Vec::new();
+        // The others' changes can be far more, and only those of these objects and of principals count.
+        let keep = |page: Vec<Change>, _| {
+            for mut change in page {
+                change.differences.retain(|other| {
+                    objects.contains(&other.object) || !other.principal_id.is_empty()
+                });
+                if !change.differences.is_empty() {
+                    everybodys.push(change);
+                }
+            }
+            Ok(())
+        };
+        read_journal_pages(calls, request, usize::MAX, keep).await?;
+        everybodys.reverse();
+        successors::adopt(&mut changes, &everybodys);
     }
     let stale = StaleNames::search(calls, &caller.arn, &deleted, &changes).await?;
     successors::forget_grants(&mut changes, &stale.replacements);
