@@ -138,7 +138,6 @@ pub(crate) fn decrypted_rows(cluster: &Cluster, disk: &Disk) -> Vec<(u8, Vec<u8>
     let (_, barrier) = open_keyring(cluster, disk);
     let identity = disk.plain(PlainName::Cluster).unwrap().value;
     let identity = ClusterRecord::decode(identity.as_slice()).unwrap();
-    let history = HistoryId::from_slice(&identity.history_id).unwrap();
     let mut rows = Vec::new();
     for (key, value) in disk.entries(StateTable::Rows).unwrap() {
         let (table, row_id) = key.split_first().unwrap();
@@ -146,6 +145,10 @@ pub(crate) fn decrypted_rows(cluster: &Cluster, disk: &Disk) -> Vec<(u8, Vec<u8>
         let revision = Revision(u64::from_be_bytes(*revision));
         let epoch = layout::ciphertext_epoch(sealed).unwrap();
         let (_, barrier_key) = barrier.iter().find(|(of, _)| *of == epoch.0).unwrap();
+        // A restore leaves each row bound to the history in which it was written.
+        let earlier = identity.earlier.iter().find(|earlier| revision.0 <= earlier.last_revision);
+        let history = earlier.map_or(&identity.history_id, |earlier| &earlier.history_id);
+        let history = HistoryId::from_slice(history).unwrap();
         let address = RowAddress { history, table: u32::from(*table), row_id };
         let row = decrypt_row(barrier_key, &address, revision, sealed).unwrap();
         rows.push((*table, row.expose().to_vec()));

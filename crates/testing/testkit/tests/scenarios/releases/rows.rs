@@ -97,7 +97,7 @@ pub(super) async fn assert_deletions_and_plans(folder: &Path) {
         ("backups before a fork", runs(|row| !row.before_forks.is_empty())),
         ("an obstacle", runs(|row| row.destruction.is_some_and(|status| status.obstacle > 0))),
         ("a purge", runs(|row| row.purge.is_some_and(|purge| purge.deleted_backups > 0))),
-        ("a plan that is half done", state.has(RowTable::PendingChanges, plan)),
+        ("a plan that is half done", state.has(RowTable::PendingChange, plan)),
         ("the earlier keys of an alias", state.has(RowTable::Aliases, moved_alias)),
         ("request ids in the journal", state.has(RowTable::Journal, request_id)),
         ("an earlier archive", state.has(RowTable::AuditSettings, moved_archive)),
