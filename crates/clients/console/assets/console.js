@@ -102,10 +102,10 @@ const showResult = () => {
   const result = document.querySelector("main [role=alert]") ?? last ?? document.querySelector("main [role=status]:not([hidden])");
   if (!(result instanceof HTMLElement)) return;
   const { top, height } = result.getBoundingClientRect();
-  if (top >= 0 && top + Math.min(height, 200) <= innerHeight) return;
+  if (top >= 0 && top + Math.min(height, 150) <= innerHeight) return;
   if (!result.hasAttribute("tabindex")) result.tabIndex = -1;
   result.focus({ preventScroll: true });
-  result.scrollIntoView();
+  result.scrollIntoView({ block: height < innerHeight / 2 ? "center" : "start" });
 };
 // After Back or Reload, the browser returns to where its user was.
 const [navigation] = performance.getEntriesByType("navigation");

@@ -30,7 +30,8 @@ export const startEmulator = async ({ regions = [], movesTimers = false } = {}) 
   const env = { LD_PRELOAD: process.env.LIBFAKETIME, FAKETIME_TIMESTAMP_FILE: resolve("clock"), FAKETIME_NO_CACHE: "1" };
   if (!movesTimers) env.FAKETIME_DONT_FAKE_MONOTONIC = "1";
   const args = ["dev", "--emulator", "--dir", "emulator", "--listen", "127.0.0.1:0", "--monitor", "127.0.0.1:0", "--json"];
-  args.push(...regions.flatMap((region) => ["--regions", region]));
+  // The browser does not know the CA, so the node would warn of each first handshake.
+  args.push("--log-level", "error", ...regions.flatMap((region) => ["--regions", region]));
   const server = spawn(process.env.STRONGROOM_BIN, args, { env, stdio: ["ignore", "pipe", "inherit"] });
   process.on("exit", () => server.kill());
   let greeting = "";
