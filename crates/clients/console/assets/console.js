@@ -97,7 +97,8 @@ new MutationObserver(labelCells).observe(document.body, { childList: true, subtr
 
 // A new page begins at its top, or at an anchor that the form's address had. Its result may be elsewhere.
 const showResult = () => {
-  const last = all("[data-result]", HTMLElement).at(-1);
+  const found = location.search ? document.querySelector("form.card[role=search] ~ :is(.scroll, .grid)") : null;
+  const last = all("[data-result]", HTMLElement).at(-1) ?? found;
   if (!last && !new URLSearchParams(location.search).has("result")) return;
   const result = document.querySelector("main [role=alert]") ?? last ?? document.querySelector("main [role=status]:not([hidden])");
   if (!(result instanceof HTMLElement)) return;

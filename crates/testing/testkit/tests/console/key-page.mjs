@@ -277,6 +277,10 @@ const showResultsOnAPhone = async () => {
   await assertInView(page, page.getByRole("link", { name: "shop/orders" }));
   await assertInView(page, page.locator("td[data-label='Last used']"));
   await snapshot(page, "phone-keys");
+
+  // Filters that are in use stay open, and fill the screen.
+  await page.goto(`https://${nodes[0]}/console/audit?key=${id}`);
+  await assertInView(page, page.locator("#events tbody tr").first());
 };
 
 // This moves the clocks, so it comes last.
