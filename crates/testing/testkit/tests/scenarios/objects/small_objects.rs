@@ -24,14 +24,14 @@ async fn a_small_object_is_one_file_through_overwrites_tags_copies_and_deletion(
     client.s3("DELETE", "/data/a", &[], "").await.unwrap();
     assert_eq!(client.download("/data/b", Sse::Default).await.unwrap(), "source");
     assert_eq!((site.files("objects").len(), other_files()), (1, [0, 0]));
-    site.says("check", 0, "1 objects");
+    site.says("check", 0, "1 object and");
 
     // One byte more needs a file, which is retained when a small object replaces it.
     site.put("/data/b", Sse::S3, &text[..=EMBEDDED_BYTES_MAX]).await.unwrap();
     assert_eq!(other_files(), [1, 0]);
     site.put("/data/b", Sse::S3, b"small").await.unwrap();
     assert_eq!(other_files(), [1, 1]);
-    site.says("--set store.keep_replaced_hours=0 sweep", 0, "Deleted 1 files");
+    site.says("--set store.keep_replaced_hours=0 sweep", 0, "Deleted 1 file with");
     assert_eq!(client.download("/data/b", Sse::S3).await.unwrap(), "small");
     site.finish_with_gateway().await;
 }

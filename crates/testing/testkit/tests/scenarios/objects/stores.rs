@@ -274,14 +274,14 @@ mod extended {
         );
 
         drop(gateways);
-        site.put("/data/plain", Sse::Default, CANARY.as_bytes()).await.unwrap();
+        let plain = content_of_a_file(0);
+        site.put("/data/plain", Sse::Default, &plain).await.unwrap();
         site.gateway.kill();
         let scanner = CanaryScanner::new(&[Canary::new("content", CANARY.as_bytes())]);
         let (findings, _) = scanner.folder(&site.gateway.store()).unwrap();
         // Only the object that did not go through the two.
         assert!(
-            !findings.is_empty()
-                && findings.iter().all(|it| fs::read(&it.place).unwrap() == CANARY.as_bytes())
+            !findings.is_empty() && findings.iter().all(|it| fs::read(&it.place).unwrap() == plain)
         );
         site.finish_with_gateway().await;
     }
