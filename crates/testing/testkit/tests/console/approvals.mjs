@@ -25,7 +25,7 @@ const request = (line) => {
 
 const [eve, max] = [administrator("eve"), administrator("max")];
 const key = strongroom(root, "key", "create", "--alias", "orders").key_metadata.key_id;
-strongroom(root, "user", "create", "bob");
+for (const name of ["bob", "carl"]) strongroom(root, "user", "create", name);
 strongroom(eve, "approval", "approve", request("approval rule on"));
 strongroom(root, "approval", "rule", "on");
 
@@ -73,7 +73,7 @@ const planIsReadApprovedAndCompleted = async () => {
 
 const changesReadLikeSentences = async () => {
   strongroom(root, "key", "disable", "orders");
-  strongroom(max, "approval", "reject", request("user delete bob"));
+  strongroom(max, "approval", "reject", request("user delete carl"));
   const id = request("key enable orders");
   const page = await browserOf(root);
   await follow(page, "Changes");
