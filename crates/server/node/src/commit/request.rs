@@ -43,9 +43,15 @@ pub(super) fn encode(request: &impl AuditedRequest) -> Vec<u8> {
 pub(super) fn storable<T: AuditedRequest>(request: &T) -> Option<StepRequest> {
     let call = Operation::from_name(T::METHOD).filter(|call| call.has_storable_request())?;
     // Events leave out only a client token of the first, and of the second what its description
-    // shows anyway.
-    let is_public = matches!(call, Operation::CreateKey | Operation::PutIdentityProvider)
-        || request.audited(str::to_owned).encoded_len() == request.encoded_len();
+    // shows anyway. Of the others, they leave out the digest of the values that are replaced.
+    let is_public = matches!(
+        call,
+        Operation::CreateKey
+            | Operation::PutIdentityProvider
+            | Operation::PutKeyPolicy
+            | Operation::UpdateRole
+            | Operation::TagResource
+    ) || request.audited(str::to_owned).encoded_len() == request.encoded_len();
     is_public.then(|| StepRequest { call, bytes: request.encode_to_vec(), key_from_step: None })
 }
 
