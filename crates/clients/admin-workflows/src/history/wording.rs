@@ -153,7 +153,7 @@ impl ChangeWording {
     /// Puts one of the entries into words.
     #[must_use]
     pub fn describe(&self, entry: &ChangeHistoryEntry) -> DescribedChange {
-        let (approvals, effects): (Vec<_>, Vec<_>) =
+        let (approvals, mut effects): (Vec<_>, Vec<_>) =
             entry.differences.iter().partition(|change| is_of_approval(change));
         let (who, operation) = (author(entry), operation_name(&entry.operation));
         let find = |is_wanted: fn(&PropertyChange) -> bool| {
@@ -186,6 +186,9 @@ impl ChangeWording {
         } else {
             Sentence::new("{} did {}", [who, operation])
         };
+        // An object is created before anything else happens to it.
+        effects
+            .sort_by_key(|change| !has(change, JournalProperty::Exists) || change.before.is_some());
         details.extend(effects.into_iter().filter_map(|change| self.describe_property(change)));
         if !entry.missing.is_empty() {
             details.push(Sentence::value(entry.missing.as_str()).into());
