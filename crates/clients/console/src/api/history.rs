@@ -32,9 +32,8 @@ impl CallHistory {
     ) {
         match result {
             Ok(response) => {
-                let change = find_call(path).filter(|call| {
-                    matches!(call.effect, CallEffect::Changes | CallEffect::ChangesOnce)
-                });
+                let change = find_call(path)
+                    .filter(|call| !matches!(call.effect, CallEffect::Reads | CallEffect::Uses));
                 if let Some(call) = change {
                     // Without an id, the check fails, and says so.
                     let id = response.metadata().get(REQUEST_ID).and_then(|id| id.to_str().ok());
