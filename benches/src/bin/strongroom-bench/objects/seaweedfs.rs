@@ -14,6 +14,9 @@ use strongroom_testkit::{AwsClient, TestPki, free_address, python, wait};
 
 const VERSION: &str = "4.18";
 const START_TIMEOUT: Duration = Duration::from_secs(90);
+/// For its first 15 seconds, the master is "warming up", and concurrent uploads fail although single
+/// ones succeed.
+const WARM_UP: Duration = Duration::from_secs(18);
 const SERVICES: [&str; 4] = ["master", "volume", "filer", "s3"];
 
 /// The server's process ends with this value.
@@ -62,6 +65,7 @@ impl SeaweedFs {
             let put = || started.client.s3("PUT", &path, &[], body);
             wait::until("SeaweedFS accepts a write", START_TIMEOUT, put).await?;
         }
+        tokio::time::sleep(WARM_UP).await;
         Ok(started)
     }
 }
