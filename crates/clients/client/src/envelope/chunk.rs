@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use strongroom_base::limits::ENVELOPE_CHUNKS_MAX;
 use strongroom_crypto::{ChunkKey, ChunkPosition, TAG_BYTES};
-use zeroize::Zeroize as _;
+use zeroize::optimization_barrier;
 
 /// Size of the head before each chunk of an envelope, which holds the chunk's length and whether it
 /// is the last.
@@ -163,11 +163,11 @@ pub(super) fn encrypt(key: &ChunkKey, position: ChunkPosition, frame: &mut [u8])
 /// The buffer for one chunk's head, text and tag. It is wiped on drop.
 pub(super) struct ChunkBuffer(Box<[u8]>);
 
-// `Zeroizing` would be compiled in the caller's crate, which may not be optimised for speed.
+// `Zeroizing` writes one byte at a time, which takes longer than decrypting the chunk.
 impl Drop for ChunkBuffer {
-    #[inline(never)]
     fn drop(&mut self) {
-        self.0.zeroize();
+        self.0.fill(0);
+        optimization_barrier(&*self.0);
     }
 }
 
