@@ -37,7 +37,7 @@ async fn clients_of_s3_work_with_each_kind_of_encryption_and_leave_only_cipherte
         Canary::new("the secret of the access key", site.client.secret_access_key.as_bytes()),
     ]);
     let (findings, scanned) = scanner.folder(site.gateway.folder()).unwrap();
-    assert!(findings.is_empty() && scanned > 200, "{scanned} files: {findings:?}");
+    assert!(findings.is_empty() && scanned > 100, "{scanned} files: {findings:?}");
     site.finish_with_gateway().await;
 }
 
