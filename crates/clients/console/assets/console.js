@@ -103,7 +103,9 @@ const showResult = () => {
   const result = document.querySelector("main [role=alert]") ?? last ?? document.querySelector("main [role=status]:not([hidden])");
   if (!(result instanceof HTMLElement)) return;
   const { top, height } = result.getBoundingClientRect();
-  if (top >= 0 && top + Math.min(height, 150) <= innerHeight) return;
+  // A table's headings alone are no result.
+  const beginning = (result.querySelector("tbody tr") ?? result).getBoundingClientRect();
+  if (top >= 0 && beginning.top + Math.min(beginning.height, 150) <= innerHeight) return;
   if (!result.hasAttribute("tabindex")) result.tabIndex = -1;
   result.focus({ preventScroll: true });
   result.scrollIntoView({ block: height < innerHeight / 2 ? "center" : "start" });
