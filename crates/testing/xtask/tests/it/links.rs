@@ -11,13 +11,12 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..").canonicalize().unwrap()
 }
 
-/// The files in git that match these pathspecs, relative to the root.
-fn tracked(pathspecs: &[&str]) -> Vec<String> {
-    let mut git = Command::new("git");
-    let listed = git.current_dir(root()).args(["ls-files", "--"]).args(pathspecs).output().unwrap();
-    let files = String::from_utf8(listed.stdout).unwrap();
-    assert!(listed.status.success() && !files.is_empty(), "git lists nothing for {pathspecs:?}");
-    files.lines().map(str::to_owned).collect()
+/// Runs git in the root, and returns the lines that it prints. There must be some.
+fn git(arguments: &[&str]) -> Vec<String> {
+    let output = Command::new("git").current_dir(root()).args(arguments).output().unwrap();
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && !text.is_empty(), "git {arguments:?} has found nothing");
+    text.lines().map(str::to_owned).collect()
 }
 
 /// Without blocks of code.
@@ -42,7 +41,7 @@ fn exists(page: &Path, anchor: &str) -> bool {
 #[test]
 fn every_link_leads_to_a_file_and_a_heading() {
     let (mut dead, mut count) = (Vec::new(), 0);
-    for page in tracked(&["*.md"]).iter().map(|page| root().join(page)) {
+    for page in git(&["ls-files", "*.md"]).iter().map(|page| root().join(page)) {
         let text = prose(&page);
         let links = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
         for link in links.filter(|link| !link.contains("://")) {
@@ -61,7 +60,7 @@ fn every_link_leads_to_a_file_and_a_heading() {
 fn every_page_is_in_the_index_of_its_folder_or_in_that_folders_section_of_the_manual() {
     let manual = prose(&root().join("docs/README.md"));
     let sections: Vec<_> = manual.split("\n## ").skip(1).collect();
-    for page in tracked(&["docs/*.md", ":!docs/README.md"]) {
+    for page in git(&["ls-files", "docs/*.md", ":!docs/README.md"]) {
         let path = page.strip_prefix("docs/").unwrap();
         let (folder, _) = path.split_once('/').unwrap_or_else(|| panic!("{page} is in no folder"));
         let row = format!("]({folder}/");
@@ -93,9 +92,9 @@ fn manual_paths(text: &str) -> impl Iterator<Item = (&str, &str)> {
 fn every_page_that_a_program_an_alert_or_an_example_names_exists() {
     let (mut dead, mut count) = (Vec::new(), 0);
     // The changelog says where pages have moved from.
-    for file in tracked(&[".", ":!CHANGELOG.md"]) {
-        let content = fs::read(root().join(&file)).unwrap_or_default();
-        for (page, anchor) in manual_paths(&String::from_utf8_lossy(&content)) {
+    for found in git(&["grep", "-I", "--null", "docs/", "--", ".", ":!CHANGELOG.md"]) {
+        let (file, line) = found.split_once('\0').unwrap();
+        for (page, anchor) in manual_paths(line) {
             if !exists(&root().join(page), anchor) {
                 dead.push(format!("{file}: {page}#{anchor}"));
             }
