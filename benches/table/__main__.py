@@ -78,8 +78,9 @@ def main() -> None:
         except BaseException:
             print(f"The part {name} failed. Its logs and data are in {folder}.", file=sys.stderr)
             raise
+        finally:
+            print(section.markdown(name), flush=True)
         shutil.rmtree(folder)
-        print(section.markdown(name), flush=True)
         print(f"The part {name} took {time.monotonic() - began:.0f} s.", file=sys.stderr)
 
 

@@ -84,7 +84,8 @@ class Section:
         return Recorder(self, size, noun)
 
     def markdown(self, title: str) -> str:
-        lines = [row.markdown(*figures) for row, figures in self.rows.items()]
+        """Leaves out the rows whose large input a failed part has not reached."""
+        lines = [row.markdown(*figures) for row, figures in self.rows.items() if figures[1:]]
         return "\n".join([f"| **{title}** | | | | | | | |", *lines])
 
 

@@ -29,9 +29,9 @@ def measure(setup: Setup, section: Section) -> None:
         with peers.openbao(setup, cluster) as openbao:
             for vault in cluster.vault(), openbao.vault:
                 vault.transit("keys/orders")
-            messages(section, cluster, openbao)
-            new_connections(section, cluster, openbao)
             batches(setup, section, cluster, openbao)
+            new_connections(section, cluster, openbao)
+            messages(section, cluster, openbao)
         front(section, cluster)
         other_operations(section, cluster)
 
