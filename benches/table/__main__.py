@@ -24,6 +24,7 @@ from .parts import (
     kmip,
     objects,
     operations,
+    plans,
     requests,
 )
 
@@ -33,6 +34,7 @@ PARTS = {
     "keys": keys.measure,
     "iam": iam.measure,
     "applications": applications.measure,
+    "plans": plans.measure,
     "audit": audit.measure,
     "deleted": deleted.measure,
     "kmip": kmip.measure,

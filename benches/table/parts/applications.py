@@ -1,7 +1,6 @@
 """Administering a cluster in which each application has a user and a key of its own."""
 
 import json
-import re
 from collections.abc import Callable
 from typing import Any
 
@@ -18,7 +17,7 @@ CLI = "command line"
 
 def measure(setup: Setup, section: Section) -> None:
     # The commands that take access away need nine applications.
-    for size, steps in zip(setup.sizes(200, least=9), setup.sizes(20)):
+    for size in setup.sizes(200, least=9):
         with clusters.running(setup) as cluster:
             record = section.at(size, "applications")
             create(record, cluster)
@@ -26,7 +25,6 @@ def measure(setup: Setup, section: Section) -> None:
             console(record, cluster)
             take_access_away(record, cluster)
             maintain(record, cluster)
-            plan(section.at(steps, "steps"), cluster)
 
 
 def file_for_apply(size: int) -> dict[str, Any]:
@@ -172,32 +170,3 @@ def rekey(cluster: Cluster) -> None:
     files = [path.relative_to(cluster.folder) for path in cluster.folder.glob("rekeyed/*/share-*")]
     cluster.run(share + "".join(f" --share-file {file}" for file in files))
     cluster.run(f"share verify --share-file {files[0]}")
-
-
-def plan(record: Recorder, cluster: Cluster) -> None:
-    """Under the second-person rule, `apply` asks for one approval of all its requests."""
-    # Creating a user and attaching its policy are two steps.
-    user_count = record.size // 2
-
-    def write_file(prefix: str) -> None:
-        users = {f"{prefix}-{number}": {"policies": ["app"]} for number in range(user_count)}
-        cluster.write("plan.json", json.dumps({"users": users}))
-
-    write_file("direct")
-    floor = Beside("`apply` without the rule", timing.once(lambda: cluster.run("apply plan.json")))
-    cluster.run("token create --user second --role administrator --token-out first.token")
-    # An approver needs a token that nobody else has seen.
-    cluster.run("--token-file first.token token renew --token-out second.token")
-    run_with_approval(cluster, "approval rule on")
-    write_file("planned")
-    ms = timing.once(lambda: run_with_approval(cluster, "apply plan.json"))
-    cluster.count("user list", "planned-", user_count)
-    record.time("a plan: ask, approve and complete", CLI, ms, Work.LINEAR, floor)
-
-
-def run_with_approval(cluster: Cluster, line: str) -> None:
-    refusal = cluster.run(line, code=1)
-    change = re.search(r"approval approve ([0-9a-f-]+)", refusal)
-    assert change, refusal
-    cluster.run(f"--token-file second.token approval approve {change[1]}")
-    cluster.run(f"approval complete {change[1]}")
