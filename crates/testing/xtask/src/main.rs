@@ -79,7 +79,7 @@ Tasks:
   deploy [NAME]  tests those; with --built first, the ones that are there. Needs root
   publish DIR... pushes and signs what dist wrote (docs/internals/releases.md)
   macos          checks that the client and strongroomctl compile for macOS
-  bench table    builds the workspace and measures every feature; takes a quarter of an hour
+  bench table    builds the workspace and measures every feature; takes 20 minutes
   bench quick    measures the main ratios; takes two minutes
   bench keys     measures clusters with a thousand, a hundred thousand and a million keys;
                  takes 15 minutes
