@@ -426,7 +426,7 @@ mod long_command_line {
             let said = shell.expect_output(line, 1, "APPROVAL_REQUIRED");
             let id = &said[said.find("approval approve ").unwrap() + 17..][..36];
             if shown.is_empty() {
-                shell.expect_output(&format!("approval complete {id}"), 1, "nobody has approved");
+                shell.expect_output(&format!("approval complete {id}"), 1, "waits for another");
             }
             shown += &shell.expect_output("approval list", 0, id);
             shell.expect_output(&format!("--token-file eve approval approve {id}"), 0, "");

@@ -142,7 +142,7 @@ async fn destroying_or_enabling_a_kmip_object_waits() {
     let complete = async || {
         let waiting = site.administer("Policies/ListPendingChanges", json!({})).await;
         let line = format!("approval complete {}", text(&waiting["changes"][0]["change_id"]));
-        shell.expect_output(&line, 1, "nobody has approved");
+        shell.expect_output(&line, 1, "waits for another administrator");
         approve().await;
         shell.expect_output(&line, 0, "done");
     };
