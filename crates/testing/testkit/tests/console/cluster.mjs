@@ -22,11 +22,11 @@ export const changeCluster = async ({ token }) => {
 
   // The nodes of this test write backups only to one directory, and say so.
   await page.getByText("Set the schedule").first().click();
-  await page.getByLabel("Destination").fill("/mnt/backup");
+  await page.getByLabel(/^Destination/).fill("/mnt/backup");
   await click(page, "Set the schedule");
   await sees(page, /backup\.directory/);
-  assert.equal(await page.getByLabel("Destination").inputValue(), "/mnt/backup");
-  await page.getByLabel("Destination").fill(process.env.BACKUPS);
+  assert.equal(await page.getByLabel(/^Destination/).inputValue(), "/mnt/backup");
+  await page.getByLabel(/^Destination/).fill(process.env.BACKUPS);
   await page.getByLabel("Keep the newest").fill("200");
   await click(page, "Set the schedule");
   for (const count of [1, 2]) {
@@ -40,10 +40,10 @@ export const changeCluster = async ({ token }) => {
   }
   await page.getByText("Set the schedule").first().click();
   assert.equal(await page.getByLabel("Keep the newest").inputValue(), "200");
-  // A place that fails can't replace one that works.
+  // A backup location that fails can't replace one that works.
   await click(page, "Remove the schedule");
   await page.getByText("Set the schedule").first().click();
-  await page.getByLabel("Destination").fill("s3://backups/strongroom");
+  await page.getByLabel(/^Destination/).fill("s3://backups/strongroom");
   await page.getByLabel("Endpoint").fill("https://127.0.0.1:9");
   await page.getByLabel("Access key id of the store").fill("nobody");
   await page.getByLabel("Secret access key of the store").fill("canary-secret");

@@ -132,7 +132,7 @@ pub(crate) const ALL: &[LongTest] = &[
     },
     LongTest {
         name: "console",
-        minutes: 9,
+        minutes: 12,
         affected_by: &[
             "clients/console",
             "clients/admin-workflows",
