@@ -177,7 +177,10 @@ fn find_paths(
         }
     }
     let context = "the encryption context".to_owned();
-    let grants: Vec<_> = policies.grants.iter().map(|grant| grant.unconstrained()).collect();
+    // A caller can't choose a context that meets a constraint if the key takes none.
+    let best_case =
+        |grant: &Grant| if open.key_lacks_context { grant.clone() } else { grant.unconstrained() };
+    let grants: Vec<_> = policies.grants.iter().copied().map(best_case).collect();
     let alone: Vec<_> = grants.iter().map(|grant| [grant]).collect();
     let denying = only(&|_| false);
     for (grant, alone) in policies.grants.iter().zip(&alone) {

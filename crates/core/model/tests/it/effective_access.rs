@@ -23,7 +23,7 @@ use strongroom_state::rows_page;
 
 use crate::{
     policies::policy,
-    world::{View, World, alias, key_ref, tags},
+    world::{View, World, alias, context, key_ref, tags},
 };
 
 const ACCOUNT: &str = "000000000000";
@@ -103,6 +103,19 @@ impl Cluster {
         })
     }
 
+    /// Creates a symmetric key, an RSA key for encryption, and a key for signatures.
+    fn add_keys_of_three_kinds(&mut self) -> [KeyId; 3] {
+        const RSA_2048: u32 = 2;
+        const ECC_NIST_P256: u32 = 5;
+        [(0, 0), (RSA_2048, 1), (ECC_NIST_P256, 2)].map(|(spec, usage)| {
+            let request = CreateKey::new(String::new(), spec, usage, String::new()).unwrap();
+            let created = self
+                .world
+                .administer(&self.root, |ctx, by, entropy| create_key(ctx, by, &request, entropy));
+            created.unwrap().id
+        })
+    }
+
     fn add_alias(&mut self, name: &str, key: KeyId) -> Result<(), Refusal> {
         self.world
             .administer(&self.root, |ctx, by, _| create_alias(ctx, by, &alias(name), &key_ref(key)))
@@ -117,6 +130,15 @@ impl Cluster {
     }
 
     fn grant(&mut self, key: KeyId, grantee: &str) -> Result<(), Refusal> {
+        self.grant_with(key, grantee, |request| request)
+    }
+
+    fn grant_with(
+        &mut self,
+        key: KeyId,
+        grantee: &str,
+        change: impl Fn(CreateGrant) -> CreateGrant,
+    ) -> Result<(), Refusal> {
         let operations = ["Encrypt".to_owned()].into();
         let request = CreateGrant::new(
             key_ref(key),
@@ -124,7 +146,8 @@ impl Cluster {
             grantee.into(),
             "root".into(),
             operations,
-        )?;
+        )
+        .map(change)?;
         let created = self
             .world
             .administer(&self.root, |ctx, by, entropy| create_grant(ctx, by, &request, entropy));
@@ -205,17 +228,8 @@ impl CountedRows {
 
 #[test]
 fn a_condition_on_a_parameter_that_the_operation_lacks_is_not_open() {
-    const RSA_2048: u32 = 2;
-    const ECC_NIST_P256: u32 = 5;
     let mut cluster = Cluster::new();
-    let [symmetric, rsa, signing] =
-        [(0, 0), (RSA_2048, 1), (ECC_NIST_P256, 2)].map(|(spec, usage)| {
-            let request = CreateKey::new(String::new(), spec, usage, String::new()).unwrap();
-            let created = cluster.world.administer(&cluster.root, |ctx, by, entropy| {
-                create_key(ctx, by, &request, entropy)
-            });
-            created.unwrap().id
-        });
+    let [symmetric, rsa, signing] = cluster.add_keys_of_three_kinds();
     let uses = allow(json!(["kms:Encrypt", "kms:Sign", "kms:DisableKey"]), "*");
     let tenant = "kms:EncryptionContext:tenant";
     let denial = when(with(uses.clone(), "Effect", "Deny"), "StringNotEquals", tenant, "a");
@@ -226,6 +240,24 @@ fn a_condition_on_a_parameter_that_the_operation_lacks_is_not_open() {
         assert_eq!(actions, &[Action::Encrypt]);
         assert_eq!(cluster.direct_paths("app", rsa), []);
         assert_eq!(cluster.direct_paths("app", signing), []);
+    }
+}
+
+#[test]
+fn a_grant_that_needs_a_context_is_no_path_to_a_key_that_takes_none() {
+    let mut cluster = Cluster::new();
+    let [symmetric, rsa, _] = cluster.add_keys_of_three_kinds();
+    for (user, pairs, paths_to_rsa) in [("one", &[("tenant", "a")][..], 0), ("none", &[], 1)] {
+        cluster.add_user(user, "", &[]);
+        for key in [symmetric, rsa] {
+            let constrain = |request: CreateGrant| request.with_constraint(true, &context(pairs));
+            cluster.grant_with(key, user, constrain).unwrap();
+        }
+        let [(description, _)] = &cluster.direct_paths(user, symmetric)[..] else { panic!() };
+        assert!(description.ends_with("depending on the encryption context"), "{description}");
+        let paths = cluster.direct_paths(user, rsa);
+        assert_eq!(paths.len(), paths_to_rsa, "{paths:?}");
+        assert!(paths.iter().all(|(description, _)| !description.contains("depending")));
     }
 }
 
