@@ -16,7 +16,7 @@ pub struct Grants {
     pub is_refused: bool,
 }
 
-/// Searches all keys for grants to `principal`.
+/// Lists the grants to `principal`, on all keys.
 pub async fn grants<C: Calls>(calls: &C, principal: &User) -> Result<Grants, C::Error> {
     let mut shown = Vec::new();
     let mut hidden = 0;

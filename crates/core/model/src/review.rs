@@ -17,8 +17,9 @@ use std::sync::Arc;
 
 use strongroom_audit::Operation;
 use strongroom_base::KeyId;
-use strongroom_policy::{Action, ActionResourceType};
+use strongroom_policy::{Action, ActionResourceType, ResourceFeature, ResourceSelection};
 
+use self::index::{AccessIndex, IndexReader, ResourceKind};
 use crate::{
     access::{
         AuthenticatedCaller,
@@ -171,6 +172,23 @@ impl<'a> GrantSearch<'a> {
             grantee,
         )?;
         Ok(found.map(|(grantee, _)| Self { caller, grantee }))
+    }
+
+    /// Returns at least the keys on which the principal has grants, in ascending order. Returns
+    /// `None` if `is_late` before the index is up to date. The next call then continues to build it.
+    pub fn candidate_keys(
+        &self,
+        ctx: &DecisionContext<'_>,
+        list_rows: ListRows<'_>,
+        index: Arc<AccessIndex>,
+        is_late: &dyn Fn() -> bool,
+    ) -> Result<Option<Vec<RowId>>, ReadError> {
+        let index = IndexReader::new(ctx, list_rows, index);
+        if !index.load(ResourceKind::GrantedKey, is_late)? {
+            return Ok(None);
+        }
+        let grantee = ResourceFeature::caller(ctx.cluster.principal_arn(&self.grantee).as_bytes());
+        index.candidates(ResourceKind::GrantedKey, &ResourceSelection::Has(grantee)).map(Some)
     }
 
     /// Returns the principal's grants on one key. Each entry is `None` if the caller may not list

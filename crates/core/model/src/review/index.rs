@@ -41,6 +41,8 @@ const SELECTION_GROWTH: usize = 16;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ResourceKind {
     Key,
+    /// A key that has grants. Its only features are its grantees.
+    GrantedKey,
     /// A user or role. Steps look here for users.
     Principal,
     Role,
@@ -53,6 +55,7 @@ impl ResourceKind {
     const fn table(self) -> RowTable {
         match self {
             Self::Key => RowTable::Keys,
+            Self::GrantedKey => RowTable::KeyGrants,
             Self::Principal => RowTable::Principals,
             Self::Role => RowTable::RoleTrusts,
             Self::Group => RowTable::Groups,
@@ -63,11 +66,10 @@ impl ResourceKind {
     /// Returns the kinds whose features come from a table. Its rows have the ids of those things.
     const fn affected_by(table: RowTable) -> &'static [Self] {
         match table {
-            RowTable::Keys
-            | RowTable::KeyAliases
-            | RowTable::KeyTags
-            | RowTable::KeyPolicies
-            | RowTable::KeyGrants => &[Self::Key],
+            RowTable::Keys | RowTable::KeyAliases | RowTable::KeyTags | RowTable::KeyPolicies => {
+                &[Self::Key]
+            }
+            RowTable::KeyGrants => &[Self::Key, Self::GrantedKey],
             RowTable::Principals => &[Self::Principal, Self::Role],
             RowTable::RoleTrusts => &[Self::Role],
             RowTable::Groups => &[Self::Group],
@@ -79,7 +81,7 @@ impl ResourceKind {
     /// Returns what the ARNs of this kind start with. A principal counts as a user.
     pub(super) fn arn_stem(self, ctx: &DecisionContext<'_>) -> String {
         match self {
-            Self::Key => ctx.cluster.arn_prefix() + "key/",
+            Self::Key | Self::GrantedKey => ctx.cluster.arn_prefix() + "key/",
             Self::Principal | Self::Token => ctx.cluster.identity_arn("user/"),
             Self::Role => ctx.cluster.identity_arn("role/"),
             Self::Group => ctx.cluster.identity_arn("group/"),
@@ -97,6 +99,7 @@ impl ResourceKind {
             |own: &Principal| name_and_tags(&format!("{}{}", own.path, own.name), &own.tags);
         Ok(match self {
             Self::Key => return read_key_features(ctx, row),
+            Self::GrantedKey => Some(read_grantee_features(ctx, row)?).filter(|it| !it.is_empty()),
             Self::Principal => reader.find::<Principal>(row)?.map(|found| of_principal(&found)),
             Self::Role => read_role(ctx, row)?.map(|found| {
                 let assume = [Action::AssumeRole].into_iter().collect();
@@ -138,10 +141,18 @@ fn read_key_features(
         features
             .extend(reader.must_find::<KeyPolicy>(row)?.document.features_of_callers(*KEY_ACTIONS));
     }
-    for found in read_grantees(ctx, &key)? {
-        features.push(ResourceFeature::caller(found.grantee.as_bytes()));
+    if key.has_grants {
+        features.extend(read_grantee_features(ctx, row)?);
     }
     Ok(Some(features))
+}
+
+fn read_grantee_features(
+    ctx: &DecisionContext<'_>,
+    key: RowId,
+) -> Result<Vec<ResourceFeature>, ReadError> {
+    let grantees = read_grantees(ctx, key)?.into_iter();
+    Ok(grantees.map(|found| ResourceFeature::caller(found.grantee.as_bytes())).collect())
 }
 
 /// The index for reviews of access. It has decrypted names, so a node drops it when it is sealed.

@@ -71,12 +71,9 @@ pub(super) static KEY_ACTIONS: LazyLock<ActionSet> =
 /// Reads the grants on a key, by grantee.
 pub(super) fn read_grantees(
     ctx: &DecisionContext<'_>,
-    key: &Key,
+    key: RowId,
 ) -> Result<Vec<FoundRow<GranteeGrants>>, ReadError> {
-    if !key.has_grants {
-        return Ok(Vec::new());
-    }
-    let listed = DecisionReader::for_cluster(ctx).find::<KeyGrants>(RowId::key(key.id))?;
+    let listed = DecisionReader::for_cluster(ctx).find::<KeyGrants>(key)?;
     // Each grantee gets its own reader, because a read set is searched from its start.
     let rows = listed.iter().flat_map(|all| &all.0);
     rows.map(|row| DecisionReader::for_cluster(ctx).must_find(*row)).collect()
@@ -106,7 +103,8 @@ impl ReviewedKey {
         let Some(row) = reader.find::<Key>(RowId::key(id))? else { return Ok(None) };
         let policy = reader.find::<KeyPolicy>(RowId::key(id))?;
         let (mut grantees, mut grant_names) = (BTreeSet::new(), BTreeMap::new());
-        for found in read_grantees(ctx, &row)? {
+        let granted = row.has_grants.then(|| read_grantees(ctx, RowId::key(id))).transpose()?;
+        for found in granted.into_iter().flatten() {
             grantees.insert(found.grantee.clone());
             grant_names.extend(found.grants.iter().map(|it| (it.id.to_string(), it.name.clone())));
         }

@@ -40,6 +40,28 @@ impl TablePageScan<'_> {
     pub(super) fn run<T: Message, E: IntoIterator<Item = T>>(
         self,
         core: &NodeCore,
+        view: impl FnMut(RowId) -> Result<E, ReadError>,
+    ) -> Result<ListingPage<T>, ReadError> {
+        self.fill(|after| page_of_ids(core, self.table, after, limits::POLICIES_PAGE_DEFAULT), view)
+    }
+
+    /// Like [`Self::run`], but reads only these rows of the table. They are in ascending order.
+    pub(super) fn run_on<T: Message, E: IntoIterator<Item = T>>(
+        self,
+        rows: &[RowId],
+        view: impl FnMut(RowId) -> Result<E, ReadError>,
+    ) -> Result<ListingPage<T>, ReadError> {
+        let ids_after = |after: Option<&[u8]>| {
+            let rest = &rows[rows.partition_point(|row| Some(row.as_bytes()) <= after)..];
+            Ok(rest.iter().take(self.limit).map(|row| row.as_bytes().to_vec()).collect())
+        };
+        self.fill(ids_after, view)
+    }
+
+    /// Fills the page from the rows that `ids_after` lists, some at a time.
+    fn fill<T: Message, E: IntoIterator<Item = T>>(
+        self,
+        ids_after: impl Fn(Option<&[u8]>) -> Result<Vec<Vec<u8>>, ReadError>,
         mut view: impl FnMut(RowId) -> Result<E, ReadError>,
     ) -> Result<ListingPage<T>, ReadError> {
         let mut page =
@@ -47,12 +69,7 @@ impl TablePageScan<'_> {
         let mut bytes = 0;
         let mut rows_read = 0;
         loop {
-            let ids = page_of_ids(
-                core,
-                self.table,
-                page.resume_after.as_deref(),
-                limits::POLICIES_PAGE_DEFAULT,
-            )?;
+            let ids = ids_after(page.resume_after.as_deref())?;
             if ids.is_empty() {
                 return Ok(ListingPage { resume_after: None, ..page });
             }

@@ -1,5 +1,4 @@
-//! The column of grants in the list of users. Grants are stored by key, so each user needs a
-//! search.
+//! The column of grants in the list of users. Each user needs a call of its own.
 
 use std::{
     collections::{BTreeSet, HashMap},

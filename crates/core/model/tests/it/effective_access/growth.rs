@@ -1,7 +1,7 @@
 //! Ten times the applications take ten times the rows, however each gets its key.
 
 use strongroom_model::{
-    GroupName, change_membership, create_group, set_permissions_boundary, tag_user,
+    GrantSearch, GroupName, change_membership, create_group, set_permissions_boundary, tag_user,
 };
 
 use super::*;
@@ -146,4 +146,37 @@ fn ten_times_the_applications_read_at_most_eleven_times_the_rows() {
     for (question, rows) in &small {
         assert!(large[question] <= 11 * rows, "{question}: {small:?} {large:?}");
     }
+}
+
+#[test]
+fn a_search_for_grants_reads_only_the_keys_of_its_grantee_once_the_index_is_built() {
+    let mut cluster = Cluster::new();
+    let keys = Vec::from_iter((0..40).map(|number| {
+        let (name, key) = (format!("app{number}"), cluster.world.key(&cluster.root));
+        cluster.add_user(&name, "", &[]);
+        cluster.grant(key, &name).unwrap();
+        RowId::key(key)
+    }));
+    let index = Arc::<AccessIndex>::default();
+    // Returns the keys and the rows that were read. Each call has time for one row of the index.
+    let search = |cluster: &Cluster, name: &str| {
+        let state = cluster.state();
+        let (ctx, caller) = (state.context(), state.view.login(&cluster.root));
+        let search = GrantSearch::new(&ctx, &caller, &user(name)).unwrap().unwrap();
+        let list_rows = |table| Ok(state.list(table));
+        state.count.set(0);
+        let call = || search.candidate_keys(&ctx, &list_rows, Arc::clone(&index), &|| true);
+        let found = std::iter::repeat_with(call).find_map(Result::unwrap).unwrap();
+        (found, state.count.get())
+    };
+    assert_eq!(search(&cluster, "app0").0, [keys[0]]);
+    assert_eq!(search(&cluster, "app1"), (vec![keys[1]], 0));
+    assert_eq!(search(&cluster, "root"), (vec![], 0));
+
+    let later = cluster.world.key(&cluster.root);
+    cluster.grant(later, "app1").unwrap();
+    assert!(index.mark_changed(RowTable::KeyGrants, RowId::key(later)));
+    let mut both = [keys[1], RowId::key(later)];
+    both.sort_unstable();
+    assert_eq!(search(&cluster, "app1").0, both);
 }

@@ -24,7 +24,7 @@ use crate::services::{
 };
 
 /// A page ends after this time, so that it holds a search slot only briefly.
-const PAGE_TIME: Duration = Duration::from_secs(1);
+pub(super) const PAGE_TIME: Duration = Duration::from_secs(1);
 /// The time of a page that took long to prepare.
 const PAGE_TIME_MAX: Duration = Duration::from_secs(3);
 /// The length of a principal's row id. A marker has one, and then the id of the last key if the

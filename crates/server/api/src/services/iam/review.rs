@@ -1,7 +1,7 @@
 //! Access reviews: searches for the holders of a policy, the members of a group, a principal's
 //! grants, the users of a key, and the caller's own rights.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Instant};
 
 use strongroom_audit::Operation;
 use strongroom_base::{KeyId, limits};
@@ -15,7 +15,7 @@ use strongroom_node::commit::{
 };
 use strongroom_wire::v1;
 
-use super::IamService;
+use super::{IamService, effective_access::PAGE_TIME};
 use crate::services::{
     convert::{page_of_ids, parse_key, parse_optional_key},
     handler::HandlerError,
@@ -129,16 +129,25 @@ impl IamService {
         let grantee = parse_principal(&request.principal)?;
         let listing = MarkerCodec::new(OPERATION, &request.principal);
         let after = listing.decode_position(core, &request.marker)?;
-        let node = Arc::clone(core);
+        let (node, runtime) = (Arc::clone(core), tokio::runtime::Handle::current());
         let (page, hidden_grants) = search(core, &caller, OPERATION, move |ctx, by| {
             if_allowed(GrantSearch::new(ctx, by, &grantee), |grants| {
+                let list_rows = |table| node.replica.all_row_ids(table);
+                let (index, began) =
+                    (node.replica.rows.access_index.index(&runtime), Instant::now());
+                let is_late = || began.elapsed() > PAGE_TIME;
+                // A large index takes several pages to build. They are empty, and the position stays.
+                let Some(keys) = grants.candidate_keys(ctx, &list_rows, index, &is_late)? else {
+                    let resume_after = Some(after.clone().unwrap_or_default());
+                    return Ok((ListingPage { entries: Vec::new(), resume_after }, 0));
+                };
                 let mut hidden = 0;
                 let scan = TablePageScan {
                     table: RowTable::KeyGrants,
                     after: after.as_deref(),
                     limit: limits::POLICIES_PAGE_DEFAULT,
                 };
-                let page = scan.run(&node, |row| {
+                let page = scan.run_on(&keys, |row| {
                     let Ok(key) = KeyId::from_slice(row.as_bytes()) else { return Ok(Vec::new()) };
                     let found = grants.grants_on_key(ctx, key)?.into_iter();
                     Ok(found
