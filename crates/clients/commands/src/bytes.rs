@@ -280,11 +280,7 @@ impl BinaryOutput {
 
     /// Writes already encoded bytes to the command's output file or standard output.
     fn write(self, bytes: &[u8]) -> anyhow::Result<()> {
-        if self.is_stdout() {
-            output::write_all(bytes)
-        } else {
-            self.target.write(bytes).map_err(files::to_user_error)
-        }
+        if self.is_stdout() { output::write_all(bytes) } else { Ok(self.target.write(bytes)?) }
     }
 }
 

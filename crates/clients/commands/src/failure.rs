@@ -12,6 +12,7 @@ use std::{
 use serde::Serialize;
 use strongroom_base::text::printable_json;
 use strongroom_client::{Code, Error};
+use strongroom_files::WriteError;
 use strongroom_operations::Reason;
 
 use self::hints::{fill_placeholders, hint_for_error};
@@ -55,6 +56,9 @@ pub(crate) struct CommandFailure {
     /// Whether the reader of the output closed the pipe, in which case no error is printed.
     #[serde(skip)]
     broken_pipe: bool,
+    /// Whether an output file exists already.
+    #[serde(skip)]
+    is_existing_file: bool,
     /// The user's likely mistake, which the text output shows in place of the message.
     #[serde(skip)]
     mistake: Option<LikelyMistake>,
@@ -101,7 +105,10 @@ impl From<anyhow::Error> for CommandFailure {
         });
         let failure = match error.chain().find_map(|cause| cause.downcast_ref::<Error>()) {
             Some(call) => Self { broken_pipe, ..Self::from_request_error(call, &error) },
-            None => Self::from_local_error(format_chain(&error), broken_pipe),
+            None => Self {
+                is_existing_file: matches!(error.downcast_ref(), Some(WriteError::Exists { .. })),
+                ..Self::from_local_error(format_chain(&error), broken_pipe)
+            },
         };
         match error.downcast_ref::<LikelyMistake>() {
             Some(&mistake) => {
@@ -133,6 +140,7 @@ impl CommandFailure {
             others: Vec::new(),
             mistake: None,
             broken_pipe,
+            is_existing_file: false,
         }
     }
 
@@ -175,12 +183,13 @@ impl CommandFailure {
             address: call.address().map(ToString::to_string),
             others: others.collect(),
             broken_pipe: false,
+            is_existing_file: false,
             mistake: None,
         }
     }
 
     /// Rewrites the message to name the command's argument instead of the request field that the
-    /// cluster named. Also adds a hint about the encryption context to an invalid ciphertext.
+    /// cluster named. Also adds the hints that depend on the command's flags.
     pub(crate) fn with_argument_names(mut self, command: &clap::Command) -> Self {
         if let Some(field) = self.metadata.get("field")
             && let Some(argument) = argument_for_field(command, field)
@@ -196,6 +205,13 @@ impl CommandFailure {
                 "give the same {flag} pairs as for the encryption. If they are right, this may be another \
                  cluster, or one restored from an older backup"
             ));
+        }
+        if self.is_existing_file {
+            let hint = match argument_for_field(command, "force") {
+                Some(_) => "choose another name, or use --force to replace that file",
+                None => "choose another name, or move that file away",
+            };
+            self.hint.get_or_insert_with(|| hint.to_owned());
         }
         self
     }

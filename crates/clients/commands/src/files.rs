@@ -16,7 +16,7 @@ use std::{
 
 use anyhow::{Context as _, bail};
 pub use strongroom_files::{FilePrivacy, OutputTarget, OverwritePolicy};
-use strongroom_files::{WriteError, environment, pem, read, text};
+use strongroom_files::{environment, pem, read, text};
 use zeroize::Zeroizing;
 
 /// The maximum size of a file with a secret.
@@ -123,7 +123,7 @@ pub fn open_target(
     privacy: FilePrivacy,
     existing: OverwritePolicy,
 ) -> anyhow::Result<OutputTarget> {
-    OutputTarget::open(path, privacy, existing).map_err(to_user_error)
+    Ok(OutputTarget::open(path, privacy, existing)?)
 }
 
 /// Writes a file atomically: under its name it is either complete or absent. Pipes and devices are
@@ -134,7 +134,7 @@ pub fn write(
     privacy: FilePrivacy,
     existing: OverwritePolicy,
 ) -> anyhow::Result<()> {
-    open_target(path, privacy, existing)?.write(bytes).map_err(to_user_error)
+    Ok(open_target(path, privacy, existing)?.write(bytes)?)
 }
 
 /// Returns the file behind a standard stream, unless that is a pipe, a terminal or another device.
@@ -150,16 +150,6 @@ pub(crate) fn sync_standard_output() -> anyhow::Result<()> {
         // Some file systems, such as /proc, have nothing to sync.
         Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
         synced => synced.context("can't write standard output to disk"),
-    }
-}
-
-/// Converts a write error into a message for the user, which suggests `--force` if the file exists.
-pub fn to_user_error(error: WriteError) -> anyhow::Error {
-    match error {
-        WriteError::Exists { path } => {
-            anyhow::anyhow!("{} exists already; use --force to replace it", path.display())
-        }
-        error => error.into(),
     }
 }
 
@@ -211,15 +201,6 @@ mod tests {
         for path in ["/nonexistent/share-1.txt", "srt_production.token", "key.pem"] {
             assert!(!looks_like_file_content(Path::new(path)), "{path}");
         }
-    }
-
-    #[test]
-    fn a_refusal_names_the_flag_that_helps() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("key");
-        fs::write(&path, "").unwrap();
-        let error = write(&path, b"x", FilePrivacy::Owner, OverwritePolicy::Refuse).unwrap_err();
-        assert!(error.to_string().contains("--force"), "{error}");
     }
 
     #[test]

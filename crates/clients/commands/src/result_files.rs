@@ -32,7 +32,7 @@ impl<const N: usize> ResultFiles<N> {
             if targets.iter().flatten().any(|other| other.is_same_file(&target)) {
                 bail!("{} is given for two different results", path.display());
             }
-            target.check_writable().map_err(files::to_user_error)?;
+            target.check_writable()?;
             targets[at] = Some(target);
         }
         Ok(Self(targets))
@@ -60,7 +60,7 @@ impl<const N: usize> ResultFiles<N> {
         let Err(error) = strongroom_files::write_together(parts) else {
             return if first_is_shown { Ok(()) } else { show(shown) };
         };
-        let error = files::to_user_error(error);
+        let error = anyhow::Error::from(error);
         if output.is_terminal() {
             show([true; N])?;
             let problem = format!("the {what} was not written to a file, but is shown above");

@@ -127,7 +127,7 @@ async fn encrypt_systemd_credential(
     let target = files::open_target(&path, FilePrivacy::Owner, args.force.into())?;
     let envelope =
         args.protection.encrypt(&session.client, &credential_context(unit, name)?, &secret).await?;
-    target.write(&envelope).map_err(files::to_user_error)?;
+    target.write(&envelope)?;
     let (file, setting) =
         (path.display().to_string(), format!("LoadCredential={name}:{CREDENTIAL_SOCKET_PATH}"));
     if session.output.is_json() {

@@ -47,7 +47,7 @@ pub(crate) enum DebugCommand {
 pub(crate) async fn run(command: DebugCommand, session: CommandSession) -> anyhow::Result<u8> {
     anyhow::ensure!(
         session.settings.identity.is_some(),
-        "this needs an operator certificate: give --cert and --key"
+        "this needs an operator certificate: give --profile operator, or --cert and --key"
     );
     let request = match command {
         DebugCommand::Bundle { out, force } => {
@@ -141,7 +141,7 @@ async fn write_support_bundle(
         header.set_mtime(unix_ms() / 1000);
         archive.append_data(&mut header, format!("strongroom-debug/{name}"), text.as_bytes())?;
     }
-    target.write(&archive.into_inner()?.finish()?).map_err(files::to_user_error)?;
+    target.write(&archive.into_inner()?.finish()?)?;
     if !strongroom_files::is_standard_output(path) {
         eprintln!("The bundle is in {}.", path.display());
     }

@@ -129,7 +129,7 @@ pub(crate) async fn run(
 ) -> anyhow::Result<u8> {
     let mut request = build_init_request(&args)?;
     if session.settings.identity.is_none() {
-        bail!("init needs an operator certificate: give --cert and --key");
+        bail!("init needs an operator certificate: give --profile operator, or --cert and --key");
     }
     let paths = args
         .share_dir
@@ -444,7 +444,7 @@ fn open_and_test_files(
     files::create_private_directory(folder)?;
     let begun = paths.iter().map(|path| {
         let target = files::open_target(path, FilePrivacy::Owner, existing)?;
-        target.check_writable().map_err(files::to_user_error)?;
+        target.check_writable()?;
         Ok(target)
     });
     begun.collect()
@@ -463,7 +463,7 @@ fn write_secrets(
         bail!("{} secrets for {} files", lines.len(), targets.len());
     }
     let parts = targets.into_iter().zip(lines.iter().map(|line| line.as_bytes()));
-    write_together(parts.collect()).map_err(files::to_user_error)?;
+    write_together(parts.collect())?;
     for (path, line) in paths.iter().zip(&lines) {
         // Read back only regular files, because reading a pipe would block.
         let read = path

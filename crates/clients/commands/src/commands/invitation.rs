@@ -112,7 +112,7 @@ pub(crate) async fn write_invitation(
         toml::to_string(&invitation)?
     );
     let (path, is_file) = (to.path().to_owned(), to.is_file());
-    to.write(text.as_bytes()).map_err(files::to_user_error)?;
+    to.write(text.as_bytes())?;
     if !is_file {
         return Ok(());
     }

@@ -380,7 +380,7 @@ async fn export_public_key(args: PublicKeyArgs, session: &CommandSession) -> any
     let id = response.key_id.rsplit('/').next().unwrap_or_default();
     let signs = response.key_usage == KeyUsage::SignVerify as i32;
     let written = public_key::encode_public_key(&response.public_key, args.form, id, signs)?;
-    target.write(&written).map_err(files::to_user_error)
+    Ok(target.write(&written)?)
 }
 
 /// Prints a key's new state, such as enabled or disabled, after a command has changed it.

@@ -165,9 +165,7 @@ async fn sign_ssh_certificate(args: SignArgs, session: &CommandSession) -> anyho
         with_spinner(output, "signing", session.client.sign_ssh_certificate(request)).await?;
     let has_file = target.is_some();
     if let Some(target) = target {
-        target
-            .write(format!("{}\n", signed.certificate).as_bytes())
-            .map_err(files::to_user_error)?;
+        target.write(format!("{}\n", signed.certificate).as_bytes())?;
     }
     if output.is_json() {
         output.json(&json!({ "certificate": signed.certificate, "serial": signed.serial, "expires_ms": signed.expires_ms }))

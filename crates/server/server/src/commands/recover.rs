@@ -50,12 +50,12 @@ pub(crate) fn run_recover(
     let written = match &args.write {
         Some(path) => {
             let mut target = files::open_target(path, FilePrivacy::Owner, args.force.into())?;
-            let writer = target.writer().map_err(files::to_user_error)?;
+            let writer = target.writer()?;
             let mut out = BufWriter::with_capacity(1 << 20, writer);
             stopped.back_up(&mut out).context("the backup was not written")?;
             out.flush().context("the backup was not written")?;
             drop(out);
-            target.persist().map_err(files::to_user_error)?;
+            target.persist()?;
             Some(path.clone())
         }
         None => None,

@@ -168,7 +168,7 @@ async fn write_backup_to_file(
     let writer: Box<dyn AsyncWrite + Unpin> = if standard {
         Box::new(tokio::io::stdout())
     } else {
-        Box::new(tokio::fs::File::from_std(target.writer().map_err(files::to_user_error)?))
+        Box::new(tokio::fs::File::from_std(target.writer()?))
     };
     let summary =
         copy_and_verify(open_backup_stream(session, args.allow_incomplete).await?, writer, output)
@@ -178,7 +178,7 @@ async fn write_backup_to_file(
         return Ok(());
     }
     let kept = tokio::task::spawn_blocking(move || target.persist()).await;
-    kept.context("writing was aborted")?.map_err(files::to_user_error)?;
+    kept.context("writing was aborted")??;
     confirm_stored(session, &summary).await;
     print_backup_summary(output, &summary, None)
 }

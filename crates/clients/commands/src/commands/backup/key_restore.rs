@@ -142,7 +142,7 @@ pub(crate) async fn run(
     let from = args.from.as_ref().expect("it is required without a step");
     ensure!(
         session.settings.identity.is_some(),
-        "a restore needs an operator certificate: give --cert and --key"
+        "a restore needs an operator certificate: give --profile operator, or --cert and --key"
     );
     ensure!(
         !args.shares.share_file.is_empty(),

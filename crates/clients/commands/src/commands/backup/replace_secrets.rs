@@ -190,7 +190,7 @@ impl Destination {
                 path.display()
             );
             let target = files::open_target(&path, FilePrivacy::Owner, OverwritePolicy::Refuse)?;
-            target.check_writable().map_err(files::to_user_error)?;
+            target.check_writable()?;
             Ok(target)
         };
         let mut random = [0; 4];
@@ -211,7 +211,7 @@ impl Destination {
         let lines = result.shares.iter().map(|it| Zeroizing::new(format!("{}\n", it.as_str())));
         let lines = Vec::from_iter(lines);
         let parts = self.shares.into_iter().zip(lines.iter().map(|line| line.as_bytes()));
-        write_together(parts.collect()).map_err(files::to_user_error)?;
+        write_together(parts.collect())?;
 
         let path = self.backup.path().to_owned();
         let written = (|| {

@@ -166,7 +166,9 @@ pub(super) async fn restore_cluster(
     environment: &Environment,
 ) -> anyhow::Result<()> {
     if session.settings.identity.is_none() {
-        bail!("a restore needs an operator certificate: give --cert and --key");
+        bail!(
+            "a restore needs an operator certificate: give --profile operator, or --cert and --key"
+        );
     }
     let restored = match BackupLocationArg::resolve(&args.file, &args.store, environment)? {
         BackupLocationArg::Archive { archive, name: None, .. } => {

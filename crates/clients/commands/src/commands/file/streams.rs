@@ -89,7 +89,7 @@ impl FileOutputArgs {
             };
             return Ok((writer, target));
         }
-        let writer = target.writer().map_err(files::to_user_error)?;
+        let writer = target.writer()?;
         if target.is_file() {
             return Ok((Box::new(DirectOutput::of_new_file(writer, !self.no_sync)), target));
         }
@@ -101,7 +101,7 @@ impl FileOutputArgs {
         let keep =
             if self.no_sync { OutputTarget::persist_without_sync } else { OutputTarget::persist };
         let kept = tokio::task::spawn_blocking(move || keep(target)).await;
-        kept.context("writing was aborted")?.map_err(files::to_user_error)
+        Ok(kept.context("writing was aborted")??)
     }
 
     /// Prints the result as JSON, if that was requested and the data did not go to standard output.

@@ -263,8 +263,7 @@ async fn download_import_parameters(
     let call = session.client.get_parameters_for_import(request);
     let response = with_spinner(session.output, "making a wrapping key", call).await?;
     let pem = public_key::encode_public_key(&response.public_key, PublicKeyFormat::Pem, "", false)?;
-    write_together(vec![(token_target, &response.import_token), (key_target, &pem)])
-        .map_err(files::to_user_error)?;
+    write_together(vec![(token_target, &response.import_token), (key_target, &pem)])?;
     print_import_parameters(session, &response, &key_file, &token_file)
 }
 

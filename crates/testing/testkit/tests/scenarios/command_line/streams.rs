@@ -19,6 +19,7 @@ pub(super) async fn files(site: &Workspace, keys: &Keys) {
     let envelope = site.read("orders.db.sre");
     assert_eq!(done["envelope_bytes"], envelope.len());
     site.call(&encrypt).with_token(ORDERS).refused("orders.db.sre exists already").await;
+    site.call(&encrypt).with_token(ORDERS).refused("use --force to replace").await;
 
     let decrypt = |arguments: &[&str]| {
         let arguments = [&["file", "decrypt"], arguments].concat();
