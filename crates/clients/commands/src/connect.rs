@@ -144,10 +144,7 @@ fn build_client_config(
         if !settings.is_address_given && settings.identity.is_none() {
             return Err(no_cluster_error(environment));
         }
-        bail!(
-            "no CA certificate is given, so no node can be verified. Give the cluster's CA with \
-             --ca, STRONGROOM_CA, or `ca` in a profile"
-        );
+        bail!(MissingCa);
     };
     // Fail fast: a person is waiting, and should learn quickly if no node can be reached.
     let mut config = Config::new(&settings.addresses, read_pem(ca)?)?
@@ -182,7 +179,22 @@ pub(crate) const NO_CLUSTER: LikelyMistake = LikelyMistake {
            cluster, give --address and --ca, or set STRONGROOM_CLIENT_CONFIG to its client.toml",
 };
 
-/// The same error for a holder who enters a share.
+/// The settings name a node, but nothing to verify it with.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "no CA certificate is given, so no node can be verified. Give the cluster's CA with --ca, \
+     STRONGROOM_CA, or `ca` in a profile"
+)]
+pub(crate) struct MissingCa;
+
+/// [`MissingCa`] for a holder who enters a share.
+pub(crate) const NO_CA_FOR_SHARE: LikelyMistake = LikelyMistake {
+    what: "no CA certificate is given, so no node can be verified",
+    next: "add --share-file with your holder's file, and --identity with its key. With any other \
+           share, give the cluster's CA with --ca",
+};
+
+/// [`NO_CLUSTER`] for a holder who enters a share.
 pub(crate) const NO_CLUSTER_FOR_SHARE: LikelyMistake = LikelyMistake {
     what: "this shell has no settings for a cluster, and no complete holder's file is given",
     next: "if you gave a holder's file, it is damaged: use another copy. With any other share, give \

@@ -17,12 +17,17 @@ use crate::{
         ssh, status, team, tls, token, unseal, unsealer, user,
     },
     completion::print_completion_script,
-    connect::{CommandSession, NO_CLUSTER, NO_CLUSTER_FOR_SHARE, with_session, without_session},
+    connect::{
+        CommandSession, MissingCa, NO_CA_FOR_SHARE, NO_CLUSTER, NO_CLUSTER_FOR_SHARE, with_session,
+        without_session,
+    },
     environment::Environment,
     failure::CommandFailure,
     global_args::GlobalArgs,
     output::{Format, Output},
-    settings, stdio,
+    settings,
+    shares::holder_file::{MOVED_ADVICE, may_have_moved},
+    stdio,
 };
 
 /// Returns the shares that a holder's command sends to the cluster, and whether the holder confirms the
@@ -123,10 +128,17 @@ impl Dispatcher<'_> {
             }
             RunnableCommand::Standalone(command) => command(),
         };
-        let code = result.map_err(|error| {
+        let calls_by_file = holder.is_some() && cli.global.address.is_empty();
+        let code = result.map_err(|error| match error {
             // A holder has a cluster already, so the usual advice to start one would mislead.
-            let lacks_cluster = error.downcast_ref() == Some(&NO_CLUSTER);
-            if is_for_holder && lacks_cluster { anyhow!(NO_CLUSTER_FOR_SHARE) } else { error }
+            _ if is_for_holder && error.downcast_ref() == Some(&NO_CLUSTER) => {
+                anyhow!(NO_CLUSTER_FOR_SHARE)
+            }
+            _ if is_for_holder && error.is::<MissingCa>() => anyhow!(NO_CA_FOR_SHARE),
+            _ if calls_by_file && error.downcast_ref().is_some_and(may_have_moved) => {
+                error.context(MOVED_ADVICE)
+            }
+            _ => error,
         })?;
         crate::files::sync_standard_output()?;
         Ok(code)

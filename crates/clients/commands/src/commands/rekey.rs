@@ -24,7 +24,10 @@ use crate::{
     files::{self, FilePrivacy, OverwritePolicy},
     output::Output,
     progress::with_spinner,
-    shares::{self, ConsentArgs, ShareInputArgs},
+    shares::{
+        self, ConsentArgs, ShareInputArgs,
+        holder_file::{Destination, HolderFile},
+    },
 };
 
 /// The pause between two checks of whether enough share holders have agreed.
@@ -139,7 +142,9 @@ async fn begin_rekey(args: &BeginArgs, session: &CommandSession) -> anyhow::Resu
     let (holders, count) = shares::parse_holders(&args.holder, args.shares)?;
     let threshold = shares::choose_threshold(count, args.threshold)?;
     if session.settings.identity.is_none() {
-        bail!("a rekey needs an operator certificate: give --cert and --key");
+        bail!(
+            "a rekey needs an operator certificate: give --profile operator, or --cert and --key"
+        );
     }
     let (output, node) = (session.output, &session.client.nodes()[0]);
     files::create_private_directory(&args.share_dir)?;
@@ -187,7 +192,7 @@ async fn begin_rekey(args: &BeginArgs, session: &CommandSession) -> anyhow::Resu
             )?;
         }
     }
-    let mut files = Vec::new();
+    let mut files = NewFiles::default();
     if response.stage() == RekeyStage::Proving {
         let name = format!("epoch-{}-{}", response.seal_epoch, &response.rekey_id[..8]);
         let folder = args.share_dir.join(name);
@@ -210,6 +215,9 @@ async fn begin_rekey(args: &BeginArgs, session: &CommandSession) -> anyhow::Resu
                 &response,
                 "Hand out the new shares. Each new holder runs this",
             );
+            if !holders.is_empty() {
+                eprintln!("Send each holder their NAME.holder, which replaces their present file.");
+            }
             eprintln!(
                 "The present shares stay valid until the last new one was entered. Keep them until then."
             );
@@ -274,40 +282,56 @@ fn print_holder_instructions(
     );
 }
 
+/// The files to which `begin` has written the new shares.
+#[derive(Default, Serialize)]
+struct NewFiles {
+    share_files: Vec<PathBuf>,
+    /// The same shares in holders' files, if they are encrypted for holders.
+    holder_files: Vec<PathBuf>,
+}
+
 /// Writes all new shares or none to a new folder, and wipes them from the response. The current
 /// shares may be next to that folder.
 fn write_new_shares(
     folder: &Path,
     holders: &[Holder],
     response: &mut BeginRekeyResponse,
-) -> anyhow::Result<Vec<PathBuf>> {
-    let lines: Vec<_> =
+) -> anyhow::Result<NewFiles> {
+    let mut lines: Vec<_> =
         response.new_shares.iter().map(|share| Zeroizing::new(format!("{share}\n"))).collect();
     response.new_shares.zeroize();
     shares::require_encrypted(holders, lines.iter().map(|line| line.as_str()))?;
     files::create_private_directory(folder)?;
-    let names = shares::share_file_names(holders, u32::try_from(lines.len())?);
-    let paths: Vec<_> = names.iter().map(|name| folder.join(name)).collect();
+    let mut names = shares::share_file_names(holders, u32::try_from(lines.len())?);
+    let share_count = names.len();
+    let destination = Destination { address: response.addresses.clone(), ca: response.ca.clone() };
+    for (at, holder) in holders.iter().enumerate().filter(|_| destination.is_complete()) {
+        let share = lines.get(at).context("the node has returned too few shares")?;
+        lines.push(HolderFile::new(destination.clone(), share.trim_end()).to_text()?);
+        names.push(format!("{}.holder", holder.name));
+    }
+    let mut paths: Vec<_> = names.iter().map(|name| folder.join(name)).collect();
     let written = (|| {
         let targets = paths
             .iter()
             .map(|path| files::open_target(path, FilePrivacy::Owner, OverwritePolicy::Refuse));
         let targets = targets.collect::<anyhow::Result<Vec<_>>>()?;
         let parts = targets.into_iter().zip(lines.iter().map(|line| line.as_bytes()));
-        write_together(parts.collect()).map_err(files::to_user_error)
+        Ok(write_together(parts.collect())?)
     })();
     if written.is_err() {
         // Remove the folder if it is empty, or the next run would assume that the shares were
         // written.
         let _kept = std::fs::remove_dir(folder);
     }
-    written.map(|()| paths)
+    let holder_files = paths.split_off(share_count);
+    written.map(|()| NewFiles { share_files: paths, holder_files })
 }
 
 fn print_rekey_progress(
     output: Output,
     response: &BeginRekeyResponse,
-    files: &[PathBuf],
+    files: &NewFiles,
 ) -> anyhow::Result<()> {
     /// The JSON output of `strongroom rekey begin`.
     #[derive(Serialize)]
@@ -322,27 +346,32 @@ fn print_rekey_progress(
         progress: u32,
         /// The number of shares that the current stage of the rekey needs.
         needed: u32,
-        /// The files to which the new shares were written.
-        share_files: &'a [PathBuf],
+        #[serde(flatten)]
+        files: &'a NewFiles,
     }
     let stage = rekey_stage_name(response.stage());
     let (progress, needed, seal_epoch) = (response.progress, response.needed, response.seal_epoch);
     if output.is_json() {
-        let (rekey_id, share_files) = (&*response.rekey_id, files);
+        let rekey_id = &*response.rekey_id;
         return output.json(&RekeyBegunView {
             rekey_id,
             seal_epoch,
             stage,
             progress,
             needed,
-            share_files,
+            files,
         });
     }
     output.print_text(format!("id:          {}", response.rekey_id))?;
     output.print_text(format!("seal epoch:  {seal_epoch}"))?;
     output.print_text(format!("stage:       {stage}"))?;
     output.print_text(format!("progress:    {progress} of {needed}"))?;
-    files.iter().try_for_each(|path| output.print_text(format!("share:       {}", path.display())))
+    for (label, paths) in [("share:", &files.share_files), ("holder:", &files.holder_files)] {
+        paths
+            .iter()
+            .try_for_each(|it| output.print_text(format!("{label:<13}{}", it.display())))?;
+    }
+    Ok(())
 }
 
 /// Sends a holder's shares to the node that runs the rekey, once the holder has consented to its

@@ -108,7 +108,7 @@ async fn verify_share_with_cluster(
     print_share_verification(session.output, &share, Some(&holder))?;
 
     let present = Destination { address: response.addresses, ca: response.ca };
-    let is_known = !present.address.is_empty() && !present.ca.is_empty();
+    let is_known = present.is_complete();
     ensure!(
         is_known || args.save.is_none(),
         "the node does not know the addresses of the members yet: try again later"

@@ -16,7 +16,10 @@ use crate::{
     names,
     output::{CellTone, Output, printable},
     progress::with_spinner,
-    shares::ShareInputArgs,
+    shares::{
+        ShareInputArgs,
+        holder_file::{MOVED_ADVICE, may_have_moved},
+    },
     views,
 };
 
@@ -86,6 +89,11 @@ pub(crate) async fn unseal(args: UnsealArgs, session: CommandSession) -> anyhow:
         eprintln!("{nodes} was unsealed already. The share is correct, and would unseal them.");
     }
     let code = print_seal_statuses(session.output, &statuses)?;
+    if args.files.files()?.iter().any(|file| file.holder.is_some())
+        && statuses.iter().all(|(_, status)| status.as_ref().is_err_and(may_have_moved))
+    {
+        eprintln!("note: {MOVED_ADVICE}");
+    }
     for (node, state) in missed.iter().flatten() {
         eprintln!(
             "warning: node {node} is a member, is {state}, and has not got your share. `strongroom share \

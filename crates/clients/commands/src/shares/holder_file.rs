@@ -10,6 +10,7 @@ use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use strongroom_files::{pem, text, toml_text};
+use strongroom_operations::Reason;
 use tempfile::NamedTempFile;
 use zeroize::Zeroizing;
 
@@ -23,6 +24,15 @@ use crate::{
 /// What a holder does if their file must change, but comes from a pipe.
 pub(crate) const PIPE_ADVICE: &str = "a file from a pipe can't be updated. Give it to `strongroom share verify \
     --share-file - --save NEW-FILE`, and keep the new file in its place";
+
+/// What a holder does if the nodes in their file can't be reached or verified.
+pub(crate) const MOVED_ADVICE: &str = "the holder's file leads to no node. If the cluster has moved, add \
+    --address and --ca; `strongroom share verify` with them updates the file";
+
+/// Whether a node's error can mean that a holder's file is out of date.
+pub(crate) fn may_have_moved(error: &strongroom_client::Error) -> bool {
+    matches!(Reason::of(error.reason()), Reason::Unreachable | Reason::UntrustedServer)
+}
 
 /// Where a holder's share is sent.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,6 +70,11 @@ impl Destination {
         Ok(pem::certificates(self.ca.as_bytes())?.iter().map(fingerprint).collect())
     }
 
+    /// Whether it has both addresses and a CA.
+    pub(crate) fn is_complete(&self) -> bool {
+        !self.address.is_empty() && !self.ca.is_empty()
+    }
+
     /// Whether both have the same addresses and CAs, in any order.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         self.canonical().is_ok_and(|own| other.canonical().is_ok_and(|other| own == other))
@@ -93,9 +108,13 @@ impl Destination {
         }
         let question = "Has the operator told you the same, in person or by phone?";
         let agrees = confirm_on_terminal(&lines, question).with_context(|| {
-            let advice = path.map_or(PIPE_ADVICE.to_owned(), |path| {
-                format!("run `strongroom share verify --share-file {}`", shell_word(path))
-            });
+            let advice = match path {
+                Some(path) if path.exists() => {
+                    format!("run `strongroom share verify --share-file {}`", shell_word(path))
+                }
+                Some(_) => "repeat this command".to_owned(),
+                None => PIPE_ADVICE.to_owned(),
+            };
             format!("there is no terminal to confirm that on: {advice}, with --yes in a script")
         })?;
         ensure!(agrees, "you have not confirmed these addresses and this CA");
@@ -131,13 +150,16 @@ impl HolderFile {
         Self::new(destination, &self.share)
     }
 
-    pub(crate) fn write(&self, path: &Path, existing: OverwritePolicy) -> anyhow::Result<()> {
-        let text = Zeroizing::new(format!(
+    pub(crate) fn to_text(&self) -> anyhow::Result<Zeroizing<String>> {
+        Ok(Zeroizing::new(format!(
             "# A share of a Strongroom cluster. Keep this file, and the key that opens the share.\n\
              # To unseal: strongroom unseal --share-file FILE --identity KEY\n{}",
             *Zeroizing::new(toml::to_string(self)?)
-        ));
-        files::write(path, text.as_bytes(), FilePrivacy::Owner, existing)
+        )))
+    }
+
+    pub(crate) fn write(&self, path: &Path, existing: OverwritePolicy) -> anyhow::Result<()> {
+        files::write(path, self.to_text()?.as_bytes(), FilePrivacy::Owner, existing)
     }
 }
 

@@ -223,6 +223,7 @@ impl PendingRekey {
             needed: needed.into(),
             new_shares: custody::hand_out(new_shares, &self.receivers.holders),
             seal_epoch: self.new_seal_epoch().0,
+            ..<_>::default()
         }
     }
 
@@ -259,7 +260,7 @@ pub async fn begin_rekey(
     let token = token.map_err(|refusal| errors::refused(&refusal))?;
     core.replica.reads.wait(caller.deadline().0).await.map_err(|_| errors::no_quorum())?;
     let requested = (request.holders.clone(), request.unsealers.clone());
-    let (response, audit_facts, new) =
+    let (mut response, audit_facts, new) =
         core.seal.rekeying.with_pending(&core.lifecycle, |slot, config| {
             if let Some(pending) = slot.as_ref() {
                 if pending.token == token
@@ -295,6 +296,10 @@ pub async fn begin_rekey(
             *slot = Some(pending);
             Ok((response, Some(audit_facts), Some(id)))
         })??;
+    if !response.new_shares.is_empty() {
+        response.addresses = super::holder_files::member_addresses(core);
+        response.ca = super::holder_files::trusted_cas(core).await.unwrap_or_default();
+    }
     if let Some(audit_facts) = audit_facts {
         let parameters_text = core
             .seal

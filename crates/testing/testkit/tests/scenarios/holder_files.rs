@@ -65,6 +65,20 @@ async fn a_file_that_lacks_a_member_is_reported_and_updated_and_an_edited_one_se
     site.as_holder(unseal, 1, "no terminal to confirm");
     assert!(listener.accept().is_err(), "the command has connected");
 
+    // The cluster has moved away from the addresses in the file.
+    let closed = listener.local_addr().unwrap();
+    drop(listener);
+    let is_address = |line: &&str| line.starts_with("address");
+    let addresses = confirmed.lines().find(is_address).unwrap();
+    site.write("moved.holder", confirmed.replace(addresses, &format!("address = ['{closed}']")));
+    site.as_holder("unseal --share-file moved.holder --yes", 1, "If the cluster has moved");
+    site.as_holder("share verify --share-file moved.holder", 1, "If the cluster has moved");
+    let bare = format!("unseal --share-file share --address {address}");
+    site.as_holder(&bare, 1, "--share-file with your holder's file");
+    let save = "share verify --share-file ann.holder --save moved.holder --yes";
+    site.write("ann.holder", &confirmed);
+    assert!(!site.as_holder(save, 1, "exists already").contains("--force"));
+
     // The holder confirms a file that lacks node 3, as if that had joined later.
     site.write("ann.holder", confirmed.replace(&format!(", \"{address}\""), ""));
     site.as_holder(&format!("{unseal} --yes"), 0, "SHA-256 fingerprint");

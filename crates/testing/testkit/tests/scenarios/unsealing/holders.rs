@@ -116,6 +116,11 @@ mod extended {
             "in force",
         );
         site.says(&format!("share verify {}", share("out", "erin")), 1, "SHARE_OLD_EPOCH");
+        // A holder's new file has the new share, and needs no update.
+        let verify =
+            format!("share verify --share-file {folder}/bob.holder --identity bob.key --yes");
+        let verified = site.says(&verify, 0, "intact and current");
+        assert!(!verified.contains("needs an update"), "{verified}");
 
         let access = site.begins("emergency-access begin --name ann --token-out ann", "");
         said += &site.says(
@@ -184,7 +189,7 @@ mod extended {
         );
         site.cluster.node(1).wait_warning("holders", true).await.unwrap();
         site.says(&format!("share verify {}", share("out", "alice")), 0, "");
-        site.says("status", 0, "1 share was proved within a year");
+        site.says("status", 0, "1 share was verified within a year");
         site.says(&format!("share verify {}", share("out", "carol")), 0, "");
         site.cluster.node(3).wait_warning("holders", false).await.unwrap();
         let metrics = site.cluster.node(3).fetch("/metrics").await.unwrap().1;
