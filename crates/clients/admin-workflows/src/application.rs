@@ -71,6 +71,9 @@ pub fn constraint(grant: &GrantListEntry) -> String {
     if pairs.is_empty() { "any".to_owned() } else { format!("{how} {}", pairs.join(", ")) }
 }
 
+/// The name of the grants that commands create for an application.
+pub(crate) const GRANT_NAME: &str = "application";
+
 /// The result of [`allow_application`]: the new grant, and the access key of a new user.
 pub struct ApplicationAccess {
     /// The id of the grant that lets the application use the key.
@@ -142,7 +145,7 @@ pub async fn allow_application<C: Calls>(
         // A new user's ARN is not known yet, because the cluster may choose its path.
         grantee_principal: existing.as_ref().map_or(name, |user| &user.arn).to_owned(),
         operations,
-        name: "application".to_owned(),
+        name: GRANT_NAME.to_owned(),
         constraints,
         ..<_>::default()
     };

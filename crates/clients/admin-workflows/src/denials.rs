@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use strongroom_base::text::is_unsafe_to_show;
 use strongroom_operations::{DenialKind, Operation as Op, Reason, SHORTENED_MARKER, stored_text};
 
-use crate::{Calls, events, names, shell::shell_quote, v1::*};
+use crate::{Calls, application::GRANT_NAME, events, names, shell::shell_quote, v1::*};
 
 /// The maximum number of encryption context pairs in a grant's constraint.
 const CONSTRAINT_PAIRS_MAX: usize = 8;
@@ -13,6 +13,10 @@ const CONSTRAINT_PAIRS_MAX: usize = 8;
 const CONSTRAINT_VALUE_CHARS_MAX: usize = 384;
 /// A recorded denial cause that is longer than this may have been truncated.
 const WHOLE_CAUSE_BYTES_MAX: usize = 990;
+
+/// The pair of a signed message of the AWS Encryption SDK that has its public key. Each message has
+/// its own.
+pub const PUBLIC_KEY_PAIR: &str = "aws-crypto-public-key";
 
 /// A readable explanation of why a request was denied, with a suggested remedy.
 pub struct DenialExplanation {
@@ -32,20 +36,29 @@ pub struct NarrowGrant {
     pub grantee: String,
     /// The operation to allow, such as `Decrypt`.
     pub operation: String,
-    /// Requests must have exactly this encryption context, unless it is empty.
+    /// The pairs that the encryption context of a request must have.
     pub context: BTreeMap<String, String>,
+    /// Whether a request must have no other pairs. That is never so if `context` is empty.
+    pub is_exact: bool,
 }
 
 impl NarrowGrant {
     /// Returns the `strongroom` command that creates this grant.
     #[must_use]
     pub fn command(&self) -> String {
-        let Self { key_id, grantee, operation, context } = self;
-        let verb = if context.is_empty() { "key allow" } else { "grant create" };
+        let Self { key_id, grantee, operation, context, is_exact } = self;
+        let (verb, flag) = match is_exact {
+            true => ("grant create", "--context-equals"),
+            false => ("key allow", "--context-subset"),
+        };
         let mut command =
             format!("strongroom {verb} {key_id} --user {grantee} --operation {operation}");
         for (name, value) in context {
-            command += &format!(" --context-equals={}", shell_quote(&format!("{name}={value}")));
+            command += &format!(" {flag}={}", shell_quote(&format!("{name}={value}")));
+        }
+        if *is_exact {
+            // With a name, a second run finds the grant of the first.
+            command += &format!(" --name {GRANT_NAME}");
         }
         command
     }
@@ -53,12 +66,15 @@ impl NarrowGrant {
     /// Returns the request that creates this grant.
     #[must_use]
     pub fn request(self) -> CreateGrantRequest {
-        let constraints =
-            GrantConstraints { encryption_context_equals: self.context, ..<_>::default() };
+        let constraints = match self.is_exact {
+            true => GrantConstraints { encryption_context_equals: self.context, ..<_>::default() },
+            false => GrantConstraints { encryption_context_subset: self.context, ..<_>::default() },
+        };
         CreateGrantRequest {
             key_id: self.key_id,
             grantee_principal: self.grantee,
             operations: vec![self.operation],
+            name: GRANT_NAME.to_owned(),
             constraints: Some(constraints),
             ..<_>::default()
         }
@@ -106,7 +122,7 @@ pub async fn explain<C: Calls>(calls: &C, event: &Event) -> Option<DenialExplana
         }
         Some(grant) if grant.context.is_empty() => {
             "If the caller should be able to do this, give it a grant on the key, or change its policy. \
-             The request has no encryption context, so the grant is for all data under this key."
+             The request has no encryption context of its own, so the grant is for all data under this key."
         }
         Some(_) => {
             "If the caller should be able to do this, give it a grant for this encryption context, \
@@ -208,7 +224,8 @@ async fn suggest_narrow_grant<C: Calls>(calls: &C, event: &Event) -> Option<Narr
     if !can_be_granted(operation) {
         return None;
     }
-    let context = &event.encryption_context;
+    let mut context = event.encryption_context.clone();
+    let is_exact = context.remove(PUBLIC_KEY_PAIR).is_none() && !context.is_empty();
     let can_be_written = |(name, value): (&String, &String)| {
         let has_controls = name.contains(is_unsafe_to_show) || value.contains(is_unsafe_to_show);
         !has_controls && !name.contains('=') && value.chars().count() <= CONSTRAINT_VALUE_CHARS_MAX
@@ -226,6 +243,7 @@ async fn suggest_narrow_grant<C: Calls>(calls: &C, event: &Event) -> Option<Narr
         key_id: event.key_id.clone(),
         grantee: names::principal(&principal.arn),
         operation: operation.to_string(),
-        context: context.clone(),
+        context,
+        is_exact,
     })
 }

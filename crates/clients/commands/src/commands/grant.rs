@@ -54,7 +54,7 @@ pub(crate) struct CreateArgs {
     #[arg(long = "user", value_name = "NAME")]
     grantee: String,
     /// Operation by its name in AWS KMS, such as Decrypt; may be repeated
-    #[arg(long, value_name = "NAME", required = true)]
+    #[arg(long, value_name = "NAME", required = true, value_delimiter = ',')]
     operation: Vec<String>,
     /// Who can retire the grant, besides administrators
     #[arg(long, value_name = "NAME", default_value = "")]
@@ -101,7 +101,7 @@ pub(crate) struct RevokeArgs {
     #[arg(long = "user", value_name = "NAME")]
     grantee: Option<String>,
     /// Take only this operation away; may be repeated
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
     operation: Vec<String>,
     /// Only grants that this principal can retire
     #[arg(long, value_name = "NAME")]

@@ -45,6 +45,42 @@ async fn a_file_with_another_context_than_the_expected_one_is_not_decrypted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_grant_that_explain_suggests_works_for_the_next_call_and_can_be_given_twice() {
+    let cluster = Cluster::builder("tasks-advice").nodes(1).serving().await.unwrap();
+    let shell = CliRunner::new(&cluster, &cluster.init_secrets().administrator_token);
+    create_key(&shell, "--alias other");
+    shell.expect_output("key allow other --user shop --token-out shop", 0, "");
+    fs::write(cluster.folder().join("order"), "two pears").unwrap();
+    // The context of a signed message has a public key, which differs from call to call.
+    for (key, format) in [("plain", ""), ("signed", " --format aws-esdk")] {
+        create_key(&shell, &format!("--alias {key}"));
+        let encrypt = format!(
+            "--token-file shop file encrypt{format} --key-id {key} --context order=7 --in order --out {key}"
+        );
+        shell.expect_output(&encrypt, 1, "ACCESS_DENIED");
+        let explained = shell.expect_output("audit explain --user shop", 0, "order=7");
+        let advice = explained.lines().find_map(|line| line.split_once("strongroom ")).unwrap().1;
+        for _ in 0..2 {
+            shell.expect_output(&advice.replace('\'', ""), 0, "");
+        }
+        let grants = shell.expect_output(&format!("grant list {key}"), 0, "");
+        assert_eq!(grants.matches("GenerateDataKey").count(), 1, "{grants}");
+        shell.expect_output(&encrypt, 0, "");
+        let other = format!("{} --force", encrypt.replace("order=7", "order=8"));
+        shell.expect_output(&other, 1, "ACCESS_DENIED");
+    }
+
+    // A command that can't write its file gives no right.
+    create_key(&shell, "--alias last");
+    let advice = "access-key create shop --token-out second";
+    shell.expect_output("key allow last --user shop --token-out second", 1, advice);
+    assert!(!shell.expect_output("grant list last", 0, "").contains("shop"));
+    shell.expect_output(advice, 0, "");
+    shell.expect_output("grant create last --user shop --operation Encrypt,Decrypt", 0, "");
+    cluster.finish().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_encryption_context_cannot_reverse_a_line_of_the_audit_list() {
     const CONTEXT: &str = "a\u{202e}b\u{2067}c\u{9b}d";
     let cluster = Cluster::builder("tasks-direction").nodes(1).serving().await.unwrap();

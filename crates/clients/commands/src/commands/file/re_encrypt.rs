@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use serde::Serialize;
+use strongroom_admin_workflows::denials::PUBLIC_KEY_PAIR;
 use strongroom_client::{
     envelope::{self, Context},
     esdk,
@@ -25,8 +26,6 @@ use crate::{
 
 /// How much of a file is read ahead for its header. A header with 100 keys has about 30 KiB.
 const HEADER_BYTES_MAX: usize = 1024 * 1024;
-/// The pair of a signed message's context that has its public key. Each message has its own.
-const PUBLIC_KEY_PAIR: &str = "aws-crypto-public-key";
 
 #[derive(Args)]
 #[command(after_help = "\

@@ -112,14 +112,17 @@ pub(super) async fn allow_key_access(
     session: &CommandSession,
 ) -> anyhow::Result<u8> {
     let output = session.output;
-    if let Some(file) = &args.env_out
+    let files = [("--env-out", &args.env_out), ("--token-out", &args.token_out)];
+    let wanted_file = files.into_iter().find_map(|(flag, file)| Some((flag, file.as_ref()?)));
+    let wants_file = wanted_file.is_some();
+    if let Some((flag, file)) = wanted_file
         && find_principal(session, &args.user).await?.is_some()
     {
         // Fail before the grant is created: a failed command must not leave an existing user with
         // more rights.
         anyhow::bail!(
-            "{0} already exists, so nothing was changed. Repeat this without --env-out. Its access \
-             keys stay valid; for a further one, run `strongroom access-key create {0} --env-out {1}`",
+            "{0} already exists, so nothing was changed. Repeat this without {flag}. Its access \
+             keys stay valid; for a further one, run `strongroom access-key create {0} {flag} {1}`",
             args.user,
             if file.exists() { "NEW-FILE".into() } else { shell_quote(&file.to_string_lossy()) }
         );
@@ -135,7 +138,6 @@ pub(super) async fn allow_key_access(
     );
     let constraints = (!pairs.is_empty())
         .then(|| GrantConstraints { encryption_context_subset: pairs, ..<_>::default() });
-    let wants_file = args.env_out.is_some() || args.token_out.is_some();
     let files =
         AccessKeyFiles { token_file: args.token_out, env_file: args.env_out, xks_file: None };
     let delivery = files.prepare(args.force.into(), session).await?;
@@ -173,8 +175,7 @@ pub(super) async fn allow_key_access(
     match allowed.access_key {
         Some(access_key) => delivery.deliver(access_key, output),
         None if wants_file => anyhow::bail!(
-            "the grant is in force, but the file was not written: {0} existed before. \
-             `strongroom access-key create {0}` creates further credentials",
+            "the grant is in force, but the file was not written: somebody else has just created {0}",
             args.user
         ),
         None if output.is_json() => output.json(&json!({ "grant_id": allowed.grant_id })),
