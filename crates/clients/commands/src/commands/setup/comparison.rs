@@ -182,13 +182,24 @@ impl InstallComparison {
             };
             self.add(format!("{name} is no administrator:"), command);
         }
-        for user in users.iter().filter(|user| is_administrator(user)) {
+        let is_listed = |user: &User| install.administrators.contains(&user.principal_name);
+        // An administrator from emergency access may be the one who can lift that lock-out.
+        let locked = users.iter().find(|user| user.locked && is_listed(user));
+        for user in users.iter().filter(|user| is_administrator(user) && !is_listed(user)) {
             let name = &user.principal_name;
-            if !install.administrators.contains(name) && !file.declares_administrator(name) {
-                self.add(
-                    format!("{name} is an administrator, but not in install.administrators:"),
+            if file.declares_administrator(name) {
+                continue;
+            }
+            let message = format!("{name} is an administrator, but not in install.administrators.");
+            match locked {
+                Some(User { principal_name: locked, .. }) => self.differences.push(Difference {
+                    message: format!("{message} Add the name, because {locked} is locked out."),
+                    command: None,
+                }),
+                None => self.add(
+                    format!("{message} If the others can sign in, take the role away:"),
                     format!("strongroom role detach {} administrator", word(name)),
-                );
+                ),
             }
         }
     }

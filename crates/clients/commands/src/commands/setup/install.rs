@@ -36,6 +36,7 @@ impl Install {
         let install =
             Self(table.context("the file has no table [install]: see docs/deployment/install.md")?);
         install.check()?;
+        install.require_default_ports()?;
         let is_trial = install.addresses().iter().all(|address| is_loopback_address(address));
         ensure!(
             is_trial || file.decides_about_backups(),
@@ -44,6 +45,26 @@ impl Install {
              `accepted_risks = {{ backups = \"REASON\" }}` there instead"
         );
         Ok(install)
+    }
+
+    /// Refuses other ports than those that `setup` writes into the list of members and the profile.
+    fn require_default_ports(&self) -> anyhow::Result<()> {
+        const ADVICE: &str = "setup uses the default ports. For others, run `strongroom tls init`, \
+            `init` and `apply` yourself";
+        for host in &self.hosts {
+            let has_port = host.contains("]:") || host.matches(':').count() == 1;
+            ensure!(!has_port, "give {host} in install.hosts without a port: {ADVICE}");
+        }
+        let settings = self.stated_settings();
+        for (key, port) in [("listen.client", 0), ("listen.peer", 1)] {
+            let suffix = format!(":{}", DEFAULT_CLIENT_PORT + port);
+            let address = settings.get(key).and_then(toml::Value::as_str);
+            ensure!(
+                address.is_none_or(|address| address.ends_with(&suffix)),
+                "{key} in install.settings must end with {suffix}: {ADVICE}"
+            );
+        }
+        Ok(())
     }
 
     /// Checks what no single field shows.
@@ -143,6 +164,19 @@ mod tests {
         );
         let file: File = toml::from_str(&text).unwrap();
         Install::of(&file).err().map(|error| error.to_string())
+    }
+
+    #[test]
+    fn other_ports_are_refused() {
+        for hosts in [
+            "['localhost:9000']",
+            "['[::1]:9000']",
+            "['localhost']\nsettings.listen.client = '0.0.0.0:9000'",
+            "['localhost']\nsettings.listen.peer = '0.0.0.0:7400'",
+        ] {
+            assert!(refusal(hosts, "").unwrap().contains("the default ports"), "{hosts}");
+        }
+        assert_eq!(refusal("['::1']\nsettings.listen.peer = '0.0.0.0:7401'", ""), None);
     }
 
     #[test]

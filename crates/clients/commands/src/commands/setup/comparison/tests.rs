@@ -120,3 +120,18 @@ fn a_holder_whose_key_file_is_missing_is_compared_by_name_only() {
     let comparison = compare(&description().replace(KEYS[1], "bob.pub"));
     assert!(!comparison.differs() && comparison.not_compared[0].starts_with("the key of bob"));
 }
+
+#[test]
+fn no_administrator_is_to_be_removed_while_a_listed_one_is_locked_out() {
+    let file: File = toml::from_str(&description()).unwrap();
+    let users = ["ann", "bob", "rescuer"].map(|name| User {
+        principal_name: name.into(),
+        roles: vec![Role::Administrator.into()],
+        locked: name == "bob",
+        ..<_>::default()
+    });
+    let mut comparison = InstallComparison::default();
+    comparison.compare_administrators(&Install(file.install.clone().unwrap()), &file, &users);
+    let text = comparison.to_text();
+    assert!(text.contains("bob is locked out") && !text.contains("role detach"), "{text}");
+}
