@@ -153,7 +153,12 @@ impl<H: ApplyHost> ApplyPlan<'_, H> {
         };
         let mut actions = vec![Action::from(request)];
         actions.extend(waits.then_some(Action::WaitUntilRestorable));
-        self.add_actions(format!("{before} → {after}"), actions);
+        let change = match before == after {
+            true if runs.next_ms == 0 => format!("resume {after}"),
+            true => format!("set {after} again"),
+            false => format!("{before} → {after}"),
+        };
+        self.add_actions(change, actions);
         Ok(true)
     }
 

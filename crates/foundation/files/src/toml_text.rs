@@ -48,7 +48,7 @@ pub fn parse_with<T, E: Display>(
     parse(text).map_err(|error| TomlError(shorten(&error.to_string())))
 }
 
-/// Shortens a parser's message, so that it quotes at most the beginning of one line of the input.
+/// Shortens a parser's message to one line, which quotes at most a part of one line of the input.
 #[must_use]
 pub fn shorten(message: &str) -> String {
     let shorten_line = |line: &str| {
@@ -67,7 +67,9 @@ pub fn shorten(message: &str) -> String {
             (&chars[..LINE_CHARS_MAX / 2], &chars[chars.len() - LINE_CHARS_MAX / 2..]);
         head.iter().chain(&['…']).chain(tail).collect()
     };
-    Vec::from_iter(message.split('\n').map(shorten_line)).join("\n")
+    // The parser draws a gutter beside the quoted line, and carets below it.
+    let lines = message.lines().filter(|line| line.contains(|it| !" |^".contains(it)));
+    Vec::from_iter(lines.map(shorten_line)).join(": ")
 }
 
 #[cfg(test)]
@@ -99,5 +101,7 @@ mod tests {
             format!("1 | {}\ninvalid type: string \"a\\nb\\nc\", expected u32", "x".repeat(9999));
         let short = shorten(&message);
         assert!(short.len() < 500 && short.ends_with("string \"a…\", expected u32"), "{short}");
+        let drawn = "at line 2\n  |\n2 | rotation = 30\n  | ^^^^^^^^\nunknown field\n";
+        assert_eq!(shorten(drawn), "at line 2: 2 | rotation = 30: unknown field");
     }
 }

@@ -321,7 +321,7 @@ fn check_recovery(core: &NodeCore) -> Vec<Finding> {
     if let Some(seal) = records.as_ref().map(|it| &it.seal).filter(|_| !status.holders.is_empty()) {
         let (proved, threshold) = (seal.count_recently_verified_shares(now), seal.threshold);
         let message = format!(
-            "{proved} of {} shares were proved within a year, and {threshold} are needed",
+            "{proved} of {} shares were verified within a year, and {threshold} are needed",
             seal.shares
         );
         findings.push(finding(

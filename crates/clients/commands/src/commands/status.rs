@@ -368,7 +368,7 @@ fn unsealing_lines(statuses: &[&NodeStatusResponse]) -> Vec<String> {
         let window =
             format!("Maintenance window until {} for the nodes", time_text(seal.window_ends_ms));
         let lists: [(_, Vec<_>); 3] = [
-            ("Shares last proved", proved.collect()),
+            ("Shares last verified", proved.collect()),
             ("Unsealers", seal.unsealers.iter().map(|it| it.name.clone()).collect()),
             (&window, nodes.collect()),
         ];

@@ -17,6 +17,7 @@ use strongroom_client::{
         TokenMetadata, WhoAmIRequest, revoke_token_request::Target,
     },
 };
+use strongroom_operations::Reason;
 use zeroize::Zeroizing;
 
 use crate::{
@@ -236,12 +237,18 @@ async fn renew_token(args: &RenewArgs, session: &CommandSession) -> anyhow::Resu
     let request = RenewTokenRequest { new_token };
     let response =
         with_spinner(output, "renewing the token", session.client.renew_token(request)).await;
+    let waits = response.as_ref().is_err_and(|it| it.reason() == Reason::ApprovalRequired.text());
     let response = response.with_context(|| {
         let pending = pending.display();
-        format!(
-            "the new token is in {pending}. If `strongroom --token-file {pending} whoami` works, the token was \
-             renewed; otherwise run this command again"
-        )
+        match waits {
+            true => format!(
+                "keep {pending} until a third person has approved, who is neither you nor your token's creator"
+            ),
+            false => format!(
+                "the new token is in {pending}. If `strongroom --token-file {pending} whoami` works, the \
+                 token was renewed; otherwise run this command again"
+            ),
+        }
     })?;
     std::fs::rename(&pending, path)
         .with_context(|| format!("the token was renewed, and is in {}", pending.display()))?;

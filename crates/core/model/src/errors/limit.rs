@@ -48,7 +48,7 @@ pub enum QuotaKind {
     Groups,
     /// The number of access keys of a user.
     #[error(
-        "a user can have at most {max} access keys: delete one first",
+        "a user can have at most {max} access keys, also counting inactive ones: delete one first",
         max = limits::ACCESS_KEYS_OF_USER_MAX
     )]
     AccessKeys,

@@ -255,7 +255,7 @@ pub fn warnings(core: &NodeCore) -> Vec<OperatorWarning> {
         (Vec::new(), seal.count_recently_verified_shares(core.cluster.time.present()));
     if proved < seal.threshold.into() && revisions.unseal_mark != Revision::ABSENT {
         let problem = format!(
-            "{} proved within a year, but the threshold is {}",
+            "{} verified within a year, but the threshold is {}",
             plural(proved, "share") + if proved == 1 { " was" } else { " were" },
             seal.threshold
         );

@@ -74,7 +74,7 @@ def sops():
     latest = administrator.read_key("orders")["data"]["latest_version"]
     sh(f"sops rotate --in-place secrets.yaml; grep vault:v{latest}: secrets.yaml")
     read()
-    moving = "key create --alias orders-2", "key allow orders-2 --user shop", "alias update alias/orders orders-2"
+    moving = "key create --alias orders-2", "key allow orders-2 --user checkout", "alias update alias/orders orders-2"
     for command in moving:
         cluster.run(command)
     read()

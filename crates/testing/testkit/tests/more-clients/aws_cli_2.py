@@ -20,6 +20,8 @@ def it_is_version_2():
 
 def the_example_encrypts_and_decrypts():
     fails("SSL validation failed", sh, "unset AWS_CA_BUNDLE; aws kms list-keys")
+    key = sh("aws kms create-key --query KeyMetadata.KeyId --output text").strip()
+    sh(f"aws kms create-alias --alias-name alias/orders --target-key-id {key}")
     letter, identity = sh(EXAMPLE).split("\n", 1)
     assert letter == "hello", letter
     identity, printed = json.loads(identity), json.loads(blocks("applications/aws-clients/awscli.md", "text")[0])

@@ -86,6 +86,9 @@ fn unverified_shares_warning(status: &SealStatusResponse) -> Option<String> {
     let since = unix_ms().saturating_sub(SHARE_VERIFICATION_AGE_MAX_MS);
     let proved = status.holders.iter().filter(|holder| holder.proved_ms > since).count();
     (proved < status.threshold as usize).then(|| {
-        format!("only {proved} of the {} needed shares were proved within a year", status.threshold)
+        format!(
+            "only {proved} of the {} needed shares were verified within a year",
+            status.threshold
+        )
     })
 }
