@@ -19,7 +19,8 @@ pub(super) async fn files(site: &Workspace, keys: &Keys) {
     let envelope = site.read("orders.db.sre");
     assert_eq!(done["envelope_bytes"], envelope.len());
     site.call(&encrypt).with_token(ORDERS).refused("orders.db.sre exists already").await;
-    site.call(&encrypt).with_token(ORDERS).refused("use --force to replace").await;
+    let advice = site.call(&encrypt).with_token(ORDERS).run().await.stderr;
+    assert!(advice.contains("use --force to replace"), "{advice}");
 
     let decrypt = |arguments: &[&str]| {
         let arguments = [&["file", "decrypt"], arguments].concat();
