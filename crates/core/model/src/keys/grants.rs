@@ -564,12 +564,15 @@ impl GrantView {
     }
 }
 
-/// Lists a key's grants in ascending order of id: all of them, or only those of `grantee`.
+/// Lists the first `limit` grants of a key whose ids are wanted, in ascending order of id. With
+/// `grantee`, it lists only that principal's.
 pub fn list_grants(
     ctx: &DecisionContext<'_>,
     caller: &AuthenticatedCaller,
     reference: &KeyReference,
     grantee: Option<&str>,
+    is_wanted: impl Fn(GrantId) -> bool,
+    limit: usize,
 ) -> ReadOutcome<Vec<GrantView>> {
     read_key_if_permitted(ctx, caller, Operation::ListGrants, reference, |reader, key| {
         let wanted = match grantee
@@ -581,29 +584,30 @@ pub fn list_grants(
             Some(Err(Refusal::PrincipalNotFound)) => return Ok(Ok(Vec::new())),
             Some(Err(refusal)) => return Ok(Err(refusal)),
         };
-        let mut all =
-            read_grant_views(ctx, key.id, |row| wanted.is_none_or(|wanted| wanted == *row))?;
-        all.sort_unstable_by_key(|view| view.grant.id);
-        Ok(Ok(all))
+        let is_wanted_row = |row: &RowId| wanted.is_none_or(|wanted| wanted == *row);
+        read_grant_views(ctx, key.id, is_wanted_row, |grant| is_wanted(grant.id), limit).map(Ok)
     })
 }
 
-/// Returns a key's grants from the grantee rows that `is_wanted` selects.
+/// Returns the first `limit` wanted grants of a key's wanted grantee rows, in ascending order of id.
 fn read_grant_views(
     ctx: &DecisionContext<'_>,
     key: KeyId,
-    is_wanted: impl Fn(&RowId) -> bool,
+    is_wanted_row: impl Fn(&RowId) -> bool,
+    is_wanted: impl Fn(&Grant) -> bool,
+    limit: usize,
 ) -> Result<Vec<GrantView>, ReadError> {
-    let mut reads = ReadSet::default();
-    let mut all = Vec::new();
-    let grantees = reads.find::<KeyGrants>(ctx.rows, RowId::key(key))?;
-    for row in grantees.iter().flat_map(|grantees| &grantees.0).filter(|row| is_wanted(row)) {
-        let Some(grantee_grants) = reads.find::<GranteeGrants>(ctx.rows, *row)? else { continue };
-        for grant in &grantee_grants.grants {
-            all.push(GrantView::new(ctx, &grantee_grants, grant)?);
-        }
+    let grantees = ReadSet::default().find::<KeyGrants>(ctx.rows, RowId::key(key))?;
+    let mut rows = Vec::new();
+    for row in grantees.iter().flat_map(|grantees| &grantees.0).filter(|row| is_wanted_row(row)) {
+        // Each row gets its own read set, because a set is searched from its start.
+        rows.extend(ReadSet::default().find::<GranteeGrants>(ctx.rows, *row)?);
     }
-    Ok(all)
+    let all = rows.iter().flat_map(|row| row.grants.iter().map(move |grant| (row, grant)));
+    let mut wanted = Vec::from_iter(all.filter(|(_, grant)| is_wanted(grant)));
+    wanted.sort_unstable_by_key(|(_, grant)| grant.id);
+    // A view looks up its principals, so only the grants of this page get one.
+    wanted.into_iter().take(limit).map(|(row, grant)| GrantView::new(ctx, row, grant)).collect()
 }
 
 /// Lists the grants on one key whose retiring principal is `retiring`. `key` is an id from the
@@ -621,9 +625,10 @@ pub fn retirable_grants(
             Err(Refusal::PrincipalNotFound) => return Ok(Ok(Vec::new())),
             Err(refusal) => return Ok(Err(refusal)),
         };
-        let mut grants = read_grant_views(ctx, key, |_| true)?;
-        grants.retain(|view| view.grant.retiring_principal.as_ref() == Some(&arn));
-        grants.sort_unstable_by_key(|view| view.grant.id);
+        let is_retirable = |grant: &Grant| grant.retiring_principal.as_ref() == Some(&arn);
+        let mut grants = read_grant_views(ctx, key, |_| true, is_retirable, usize::MAX)?;
+        // The view shows an id in place of the ARN of a deleted principal that had the same name.
+        grants.retain(|view| is_retirable(&view.grant));
         Ok(Ok(grants))
     })
 }

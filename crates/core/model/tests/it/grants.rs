@@ -116,7 +116,9 @@ fn a_grant_is_retired_by_those_who_may_and_is_nothing_to_others() {
     create(&mut world, &root, &request).unwrap();
     let caller = world.now.login(&root);
     let listed =
-        list_grants(&world.now.context(), &caller, &key_ref(key), Some("app")).unwrap().unwrap();
+        list_grants(&world.now.context(), &caller, &key_ref(key), Some("app"), |_| true, 9)
+            .unwrap()
+            .unwrap();
     assert_eq!(listed.len(), 1);
     assert_eq!(listed[0].grantee, "arn:aws:iam::000000000000:user/app");
 }

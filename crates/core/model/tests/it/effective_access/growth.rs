@@ -1,7 +1,8 @@
 //! Ten times the applications take ten times the rows, however each gets its key.
 
 use strongroom_model::{
-    GrantSearch, GroupName, change_membership, create_group, set_permissions_boundary, tag_user,
+    GrantSearch, GroupName, change_membership, create_group, list_grants, set_permissions_boundary,
+    tag_user,
 };
 
 use super::*;
@@ -179,4 +180,28 @@ fn a_search_for_grants_reads_only_the_keys_of_its_grantee_once_the_index_is_buil
     let mut both = [keys[1], RowId::key(later)];
     both.sort_unstable();
     assert_eq!(search(&cluster, "app1").0, both);
+}
+
+#[test]
+fn a_page_of_grants_looks_up_only_the_principals_of_its_own_grants() {
+    let mut cluster = Cluster::new();
+    let key = cluster.world.key(&cluster.root);
+    cluster.add_user("app", "", &[]);
+    let page = |cluster: &Cluster, after| {
+        let state = cluster.state();
+        let (ctx, caller) = (state.context(), state.view.login(&cluster.root));
+        let listed = list_grants(&ctx, &caller, &key_ref(key), None, |id| Some(id) > after, 4);
+        let ids = listed.unwrap().unwrap().into_iter().map(|view| view.grant.id);
+        (Vec::from_iter(ids), state.count.get())
+    };
+    (0..4).for_each(|_| cluster.grant(key, "app").unwrap());
+    let (_, rows_of_one_page) = page(&cluster, None);
+    (4..40).for_each(|_| cluster.grant(key, "app").unwrap());
+    let mut all = Vec::new();
+    for _ in 0..10 {
+        let (ids, rows) = page(&cluster, all.last().copied());
+        assert_eq!(rows, rows_of_one_page);
+        all.extend(ids);
+    }
+    assert!(all.len() == 40 && all.is_sorted_by(|one, next| one < next));
 }

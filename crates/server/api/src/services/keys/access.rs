@@ -189,14 +189,11 @@ impl KeysService {
         let listing = MarkerCodec::new(OPERATION, &filter);
         let after = listing.decode_position(core, &request.marker)?;
         let after = after.and_then(|id| GrantId::from_slice(&id).ok());
+        let is_wanted = |id| Some(id) > after && wanted.is_none_or(|wanted| id == wanted);
         let mut grants = read(core, &caller, OPERATION, Some(&key), |ctx, by| {
-            model::list_grants(ctx, by, &key, grantee)
+            model::list_grants(ctx, by, &key, grantee, is_wanted, limit + 1)
         })
         .await?;
-        grants.retain(|view| {
-            after.is_none_or(|after| view.grant.id > after)
-                && wanted.is_none_or(|wanted| view.grant.id == wanted)
-        });
         let more = grants.len() > limit;
         grants.truncate(limit);
         let last = grants.last().filter(|_| more).map(|view| view.grant.id);
