@@ -216,7 +216,7 @@ async fn begin_rekey(args: &BeginArgs, session: &CommandSession) -> anyhow::Resu
                 "Hand out the new shares. Each new holder runs this",
             );
             if !holders.is_empty() {
-                eprintln!("Send each holder their NAME.holder, which replaces their present file.");
+                eprintln!("Send each holder their file that ends with .holder.");
             }
             eprintln!(
                 "The present shares stay valid until the last new one was entered. Keep them until then."
@@ -308,7 +308,8 @@ fn write_new_shares(
     for (at, holder) in holders.iter().enumerate().filter(|_| destination.is_complete()) {
         let share = lines.get(at).context("the node has returned too few shares")?;
         lines.push(HolderFile::new(destination.clone(), share.trim_end()).to_text()?);
-        names.push(format!("{}.holder", holder.name));
+        // With the name of the present file, it could overwrite a share that is still needed.
+        names.push(format!("{}-epoch-{}.holder", holder.name, response.seal_epoch));
     }
     let mut paths: Vec<_> = names.iter().map(|name| folder.join(name)).collect();
     let written = (|| {

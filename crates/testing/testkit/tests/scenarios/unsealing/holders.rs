@@ -117,8 +117,9 @@ mod extended {
         );
         site.says(&format!("share verify {}", share("out", "erin")), 1, "SHARE_OLD_EPOCH");
         // A holder's new file has the new share, and needs no update.
-        let verify =
-            format!("share verify --share-file {folder}/bob.holder --identity bob.key --yes");
+        let verify = format!(
+            "share verify --share-file {folder}/bob-epoch-2.holder --identity bob.key --yes"
+        );
         let verified = site.says(&verify, 0, "intact and current");
         assert!(!verified.contains("needs an update"), "{verified}");
 
