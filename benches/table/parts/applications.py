@@ -118,9 +118,8 @@ def console(record: Recorder, cluster: Cluster) -> None:
         ("overview", "", "node-1", Work.SAME),
         ("first page of the keys", "keys", "app-", Work.SAME),
         ("a key", f"keys/{key}", "app-0", Work.SAME),
-        # These two sort and count all rows, whose names are encrypted on disk.
-        ("users and roles, sorted", "access", "app-", Work.LINEAR),
-        ("policies, sorted", "access/policies", "app-", Work.LINEAR),
+        ("users and roles", "access", "app-", Work.SAME),
+        ("policies", "access/policies", "app-", Work.SAME),
         ("changes", "changes", "app-", Work.SAME),
         ("production checklist", "checklist", "backup", Work.LINEAR),
     ]:
