@@ -27,7 +27,7 @@ pub enum EnvelopeError {
     #[error("the envelope is not encrypted under any of the expected keys")]
     UnexpectedKey,
     /// A data key could not be generated or wrapped.
-    #[error("can't get a data key under each of the keys")]
+    #[error("one of the given keys can't create or wrap a data key")]
     NoDataKey(#[source] KeyError),
     /// No wrapped data key could be unwrapped. The source is the first refusal, or the failure of
     /// the call.

@@ -83,7 +83,7 @@ pub enum MessageError {
     #[error("can't sign the message")]
     NotSigned,
     /// A data key could not be generated or wrapped.
-    #[error("can't get a data key under each of the keys")]
+    #[error("one of the given keys can't create or wrap a data key")]
     NoDataKey(#[source] KeyError),
     /// No data key could be unwrapped; the source is the first refusal, or the failure of the call.
     #[error("can't unwrap the message's data key")]

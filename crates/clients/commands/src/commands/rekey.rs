@@ -216,7 +216,7 @@ async fn begin_rekey(args: &BeginArgs, session: &CommandSession) -> anyhow::Resu
                 "Hand out the new shares. Each new holder runs this",
             );
             if !holders.is_empty() {
-                eprintln!("Send each holder their file that ends with .holder.");
+                eprintln!("If a holder has a new .holder file, send that one.");
             }
             eprintln!(
                 "The present shares stay valid until the last new one was entered. Keep them until then."
